@@ -31,7 +31,7 @@ use zot_sync::PullThrough;
 
 use crate::{
     OpenStoreError, RepositoryOwnership,
-    admin::{self, ControlExecutor},
+    admin::{self, NodeAdministration},
     events::EventHub,
     gates::{
         GuardedRegistry, PrivateCopies, PrivateReads, ReservedNames, RoutedRegistry, route_of,
@@ -212,17 +212,7 @@ impl StorageNode {
         tasks: &BackgroundTasks,
         roles: Arc<dyn ProcessRoles>,
     ) {
-        let all = Arc::clone(&roles);
-        let node = Arc::clone(self);
-        admin::start(
-            ControlExecutor::new(
-                Arc::clone(self),
-                move || all.format(),
-                move |name| node.owns(name),
-            ),
-            config,
-            tasks,
-        );
+        admin::start(NodeAdministration::new(self, Arc::clone(&roles)), config, tasks);
         jobs::start(self, config, configurations, tasks, roles);
     }
 

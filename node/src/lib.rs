@@ -29,7 +29,7 @@ mod retention;
 mod scans;
 mod stores;
 
-pub use admin::{check::check, downgrade::downgrade, rebuild::rebuild};
+pub use admin::{NodeAdministration, check::check, downgrade::downgrade, rebuild::rebuild};
 pub use assembly::{StorageNode, pair};
 pub use errors::OpenStoreError;
 pub use gates::{AuthorizedRegistry, OwnedRegistry};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use zot_node::admin::{CollectedRepository, ControlRequest, PlannedContent};
+use zot_node::admin::{CollectedRepository, AdminOperation, PlannedContent};
 use zot_process::table::align;
 use zot_timing::since_epoch;
 
@@ -28,12 +28,12 @@ pub(crate) enum GarbageCommand {
 pub(crate) fn run(command: GarbageCommand) -> ExitCode {
     match command {
         GarbageCommand::Plan(arguments) => {
-            super::run(&arguments, &ControlRequest::PlanCollection, |planned| {
+            super::run(&arguments, &AdminOperation::PlanCollection, |planned| {
                 draw_plan(planned, SystemTime::now())
             })
         }
         GarbageCommand::Run(arguments) => {
-            super::run(&arguments, &ControlRequest::CollectGarbage, |collected| {
+            super::run(&arguments, &AdminOperation::CollectGarbage, |collected| {
                 draw_run(&collected)
             })
         }

@@ -17,7 +17,7 @@ use zot_config::{
 use zot_graph::{FindingKind, MigrationReport};
 use zot_migration::{MigrationSelection, MigrationSource};
 use zot_node::admin::{
-    ControlRequest, ReleaseRequest, ReleaseSubject, ReleasedContent, create_stores,
+    AdminOperation, ReleaseRequest, ReleaseSubject, ReleasedContent, create_stores,
     survey_distribution,
 };
 use zot_oci::RepositoryName;
@@ -146,7 +146,7 @@ fn adopt(
         create_stores(config)?;
     }
     let mut report = MigrationReport::default();
-    for part in run_request(config, &ControlRequest::Migrate, logs)? {
+    for part in run_request(config, &AdminOperation::Migrate, logs)? {
         report.merge(serde_json::from_value(part)?);
     }
     Ok(report)
@@ -209,7 +209,7 @@ fn release(arguments: &MigrateArguments, protection: ReleasedProtection) -> Exit
     };
     super::run(
         &arguments.control,
-        &ControlRequest::ReleaseAdopted(request),
+        &AdminOperation::ReleaseAdopted(request),
         |all: Vec<ReleasedContent>| {
             all.iter().map(|released| draw_release(request, released)).collect()
         },

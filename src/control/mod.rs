@@ -25,7 +25,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use zot_config::Config;
-use zot_node::admin::{ControlProgress, ControlRequest, ControlResponse, check_owners};
+use zot_node::admin::{AdminProgress, AdminOperation, AdminEvent, check_owners};
 use zot_process::{escape, output};
 use zot_runtime::telemetry::{AuditLog, LogGuard};
 
@@ -45,7 +45,7 @@ pub(crate) struct ControlArguments {
 /// Has a request executed and prints its result: as JSON, or the way `draw` shows it to people.
 pub(crate) fn run<T: DeserializeOwned>(
     arguments: &ControlArguments,
-    request: &ControlRequest,
+    request: &AdminOperation,
     draw: impl FnOnce(Vec<T>) -> String,
 ) -> ExitCode {
     run_judged(arguments, request, draw, |_| true)
@@ -54,7 +54,7 @@ pub(crate) fn run<T: DeserializeOwned>(
 /// Like [`run`], but fails after it has printed a result that is not good.
 fn run_judged<T: DeserializeOwned>(
     arguments: &ControlArguments,
-    request: &ControlRequest,
+    request: &AdminOperation,
     draw: impl FnOnce(Vec<T>) -> String,
     is_good: impl FnOnce(&[Value]) -> bool,
 ) -> ExitCode {
@@ -102,17 +102,17 @@ fn escaped(value: Value) -> Value {
 }
 
 /// Returns whether a request changes the stores.
-fn is_change(request: &ControlRequest) -> bool {
+fn is_change(request: &AdminOperation) -> bool {
     matches!(
         request,
-        ControlRequest::CollectGarbage
-            | ControlRequest::ConfirmRetention { .. }
-            | ControlRequest::AcceptImages { .. }
-            | ControlRequest::RestoreTag { .. }
-            | ControlRequest::RestoreTags { .. }
-            | ControlRequest::Restore(_)
-            | ControlRequest::Migrate
-            | ControlRequest::ReleaseAdopted(_)
+        AdminOperation::CollectGarbage
+            | AdminOperation::ConfirmRetention { .. }
+            | AdminOperation::AcceptImages { .. }
+            | AdminOperation::RestoreTag { .. }
+            | AdminOperation::RestoreTags { .. }
+            | AdminOperation::Restore(_)
+            | AdminOperation::Migrate
+            | AdminOperation::ReleaseAdopted(_)
     )
 }
 
@@ -131,7 +131,7 @@ fn audit(config: &Config, logs: &LogGuard) -> anyhow::Result<Option<AuditLog>> {
 /// Has a request executed, and returns the parts of its result.
 fn run_request(
     config: &Config,
-    request: &ControlRequest,
+    request: &AdminOperation,
     logs: Option<&LogGuard>,
 ) -> anyhow::Result<Vec<Value>> {
     let _audit = logs.filter(|_| is_change(request)).map(|logs| audit(config, logs)).transpose()?;
@@ -145,19 +145,19 @@ fn run_request(
 
 /// Does some work. Shows its progress and its remarks, and hands on the parts of its result.
 fn watch<T>(
-    work: impl AsyncFnOnce(&mut (dyn FnMut(ControlResponse) + Send)) -> T,
+    work: impl AsyncFnOnce(&mut (dyn FnMut(AdminEvent) + Send)) -> T,
     mut take_item: impl FnMut(Value) + Send,
 ) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Runtime::new().context("start threads")?;
     let (bar, mut step) = (ProgressBar::new_spinner(), None);
     bar.enable_steady_tick(Duration::from_millis(100));
     let mut take = |answer| match answer {
-        ControlResponse::Item(item) => take_item(item),
-        ControlResponse::Progress(progress) if bar.is_hidden() => {
+        AdminEvent::Item(item) => take_item(item),
+        AdminEvent::Progress(progress) if bar.is_hidden() => {
             print_progress(&mut step, progress)
         }
-        ControlResponse::Progress(progress) => show(&bar, progress),
-        ControlResponse::Remark(remark) => {
+        AdminEvent::Progress(progress) => show(&bar, progress),
+        AdminEvent::Remark(remark) => {
             bar.suspend(|| output::print_stderr(escape::line(&remark)))
         }
     };
@@ -169,7 +169,7 @@ fn watch<T>(
 /// Prints a progress line now and then. `step` is the current one, with its time.
 fn print_progress(
     step: &mut Option<(String, StepTime)>,
-    ControlProgress { doing, done, all }: ControlProgress,
+    AdminProgress { doing, done, all }: AdminProgress,
 ) {
     if step.as_ref().is_none_or(|(current, _)| *current != doing) {
         *step = Some((doing, StepTime::begin()));
@@ -189,7 +189,7 @@ fn print_progress(
 }
 
 /// Shows the progress: as a bar if the whole is known.
-fn show(bar: &ProgressBar, ControlProgress { doing, done, all }: ControlProgress) {
+fn show(bar: &ProgressBar, AdminProgress { doing, done, all }: AdminProgress) {
     let template =
         if all > 0 { "{bar:40} {percent} % {msg}, {eta} left" } else { "{spinner} {msg}" };
     bar.set_style(

@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use zot_archive::{ArchiveProgress, RegistryAccess};
 use zot_config::Config;
 use zot_contract::Registry;
-use zot_node::admin::{ControlProgress, ControlResponse};
+use zot_node::admin::{AdminProgress, AdminEvent};
 use zot_runtime::tasks::BackgroundTasks;
 
 /// Lets `work` use the registry of a configuration: that of the cluster, or that of this host.
 pub(super) async fn with_registry<T>(
     config: &Config,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
     work: impl AsyncFnOnce(Arc<dyn Registry>) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     if let Some(cluster) = &config.cluster {
@@ -27,7 +27,7 @@ pub(super) fn with_archive_access<T>(
     work: impl AsyncFnOnce(RegistryAccess, ArchiveProgress<'_>) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let keys = config.cluster.as_ref().map(zot_process::claim_keys).transpose()?;
-    let working = async |take: &mut (dyn FnMut(ControlResponse) + Send)| {
+    let working = async |take: &mut (dyn FnMut(AdminEvent) + Send)| {
         let take = Mutex::new(take);
         let mut on_response = |response| {
             if let Ok(mut take) = take.lock() {
@@ -35,7 +35,7 @@ pub(super) fn with_archive_access<T>(
             }
         };
         let progress = move |doing: &'static str, done, all| {
-            on_response(ControlResponse::Progress(ControlProgress {
+            on_response(AdminEvent::Progress(AdminProgress {
                 doing: doing.to_owned(),
                 done,
                 all,

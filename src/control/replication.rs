@@ -3,7 +3,7 @@
 use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
-use zot_node::admin::{ControlRequest, ReplicationLine};
+use zot_node::admin::{AdminOperation, ReplicationLine};
 use zot_process::table::align;
 
 use super::ControlArguments;
@@ -21,7 +21,7 @@ pub(crate) enum ReplicationCommand {
 pub(crate) fn run(ReplicationCommand::Status(arguments): ReplicationCommand) -> ExitCode {
     super::run_judged(
         &arguments,
-        &ControlRequest::ShowReplication,
+        &AdminOperation::ShowReplication,
         |lines| draw(lines, SystemTime::now()),
         |lines| lines.iter().all(|line| line["failure"].is_null()),
     )

@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::ExitCode};
 use clap::Args;
 use serde_json::Value;
 use zot_node::admin::{
-    ControlRequest, RegistryOrigin, RestoreRequest, RestoredRepository, TextValue,
+    AdminOperation, RegistryOrigin, RestoreRequest, RestoredRepository, TextValue,
 };
 use zot_oci::RepositoryName;
 use zot_process::{output, table::align};
@@ -52,7 +52,7 @@ pub(crate) fn run(arguments: RestoreArguments) -> ExitCode {
             registry: Some(registry.map_err(anyhow::Error::from_boxed)?),
             ..RestoreRequest::new(&place)
         };
-        run_request(&config, &ControlRequest::Restore(request), logs.as_ref())
+        run_request(&config, &AdminOperation::Restore(request), logs.as_ref())
     });
     let is_complete = |restored: &[Value]| {
         restored.iter().all(|restored| restored["failures"].as_array().is_none_or(Vec::is_empty))

@@ -8,7 +8,7 @@ use std::{
 
 use clap::Subcommand;
 use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
-use zot_node::admin::{ConfirmedRetention, ControlRequest, DecidedTag, TextValue};
+use zot_node::admin::{ConfirmedRetention, AdminOperation, DecidedTag, TextValue};
 use zot_oci::RepositoryName;
 use zot_process::table::align;
 
@@ -42,12 +42,12 @@ pub(crate) enum RetentionCommand {
 pub(crate) fn run(command: RetentionCommand) -> ExitCode {
     match command {
         RetentionCommand::Plan { control, repository } => {
-            let request = ControlRequest::PlanRetention { repository: repository.map(TextValue) };
+            let request = AdminOperation::PlanRetention { repository: repository.map(TextValue) };
             super::run(&control, &request, |decided| draw(&decided, SystemTime::now()))
         }
         RetentionCommand::Confirm { control, repository } => {
             let request =
-                ControlRequest::ConfirmRetention { repository: repository.map(TextValue) };
+                AdminOperation::ConfirmRetention { repository: repository.map(TextValue) };
             super::run(&control, &request, |confirmed: Vec<ConfirmedRetention>| {
                 draw_confirmed(&confirmed)
             })

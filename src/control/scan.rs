@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::Value;
-use zot_node::admin::{ControlRequest, FoundVulnerability, ImageName, TextValue};
+use zot_node::admin::{AdminOperation, FoundVulnerability, ImageName, TextValue};
 use zot_oci::{RepositoryName, Tag};
 use zot_process::table::align;
 
@@ -30,7 +30,7 @@ pub(crate) fn run(arguments: &ScanArguments) -> ExitCode {
     let is_complete = |found: &[Value]| found.iter().all(|found| found["incomplete"] != true);
     super::run_judged(
         &arguments.control,
-        &ControlRequest::ScanImage { image },
+        &AdminOperation::ScanImage { image },
         |found| draw(&found),
         is_complete,
     )

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use zot_node::admin::{CheckedImage, ControlRequest};
+use zot_node::admin::{CheckedImage, AdminOperation};
 use zot_process::table::align;
 
 use super::ControlArguments;
@@ -11,7 +11,7 @@ use super::ControlArguments;
 pub(crate) fn run(arguments: &ControlArguments) -> ExitCode {
     super::run_judged(
         arguments,
-        &ControlRequest::Scrub,
+        &AdminOperation::Scrub,
         |images| draw(&images),
         |images| images.iter().all(|image| image["status"] == "ok"),
     )

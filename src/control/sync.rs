@@ -7,7 +7,7 @@ use std::{
 
 use clap::Subcommand;
 use zot_node::admin::{
-    AcceptedName, ControlRequest, CopiedRepository, CopyResult, ImageName, TextValue, WaitingTag,
+    ImageReference, AdminOperation, CopiedRepository, CopyResult, ImageName, TextValue, WaitingTag,
 };
 use zot_oci::{RepositoryName, Tag};
 use zot_process::table::align;
@@ -36,7 +36,7 @@ pub(crate) enum SyncCommand {
             value_parser = accepted_name,
             conflicts_with = "images"
         )]
-        accept: Vec<AcceptedName>,
+        accept: Vec<ImageReference>,
     },
 }
 
@@ -44,7 +44,7 @@ pub(crate) enum SyncCommand {
 pub(crate) fn run(command: SyncCommand) -> ExitCode {
     match command {
         SyncCommand::Status(arguments) => {
-            super::run(&arguments, &ControlRequest::ListCopies, |copies| {
+            super::run(&arguments, &AdminOperation::ListCopies, |copies| {
                 draw_status(&copies, SystemTime::now())
             })
         }
@@ -54,9 +54,9 @@ pub(crate) fn run(command: SyncCommand) -> ExitCode {
                 tag: tag.map(TextValue),
             });
             let request = if accept.is_empty() {
-                ControlRequest::CopyImages { images: images.collect() }
+                AdminOperation::CopyImages { images: images.collect() }
             } else {
-                ControlRequest::AcceptImages { images: accept }
+                AdminOperation::AcceptImages { images: accept }
             };
             super::run_judged(
                 &control,
@@ -69,12 +69,12 @@ pub(crate) fn run(command: SyncCommand) -> ExitCode {
 }
 
 /// Parses an image as clients pull it from here.
-fn accepted_name(text: &str) -> Result<AcceptedName, String> {
+fn accepted_name(text: &str) -> Result<ImageReference, String> {
     let (repository, reference) = text.split_once('@').or_else(|| text.split_once(':')).ok_or(
         "expected a tag or a digest, like `library/alpine:3` or `library/alpine@sha256:…`",
     )?;
     let message = |error: &dyn std::fmt::Display| error.to_string();
-    Ok(AcceptedName {
+    Ok(ImageReference {
         repository: TextValue(repository.parse().map_err(|error| message(&error))?),
         reference: TextValue(reference.parse().map_err(|error| message(&error))?),
     })

@@ -4,7 +4,7 @@ use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
 use serde_json::Value;
-use zot_node::admin::{ControlRequest, EarlierTag, RestoredTag, RestoredTagCounts, TextValue};
+use zot_node::admin::{AdminOperation, PastTag, RestoredTag, RestoredTagCounts, TextValue};
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_process::{output, table::align};
 use zot_timing::unix_ms;
@@ -50,7 +50,7 @@ pub(crate) enum TagsCommand {
 pub(crate) fn run(command: TagsCommand) -> ExitCode {
     match command {
         TagsCommand::History { control, of: (repository, tag) } => {
-            let request = ControlRequest::ListEarlierTags {
+            let request = AdminOperation::ListEarlierTags {
                 repository: TextValue(repository),
                 tag: tag.map(TextValue),
             };
@@ -63,7 +63,7 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
             removed_since: None,
         } => {
             let name = format!("{repository}:{tag}");
-            let request = ControlRequest::RestoreTag {
+            let request = AdminOperation::RestoreTag {
                 repository: TextValue(repository),
                 tag: TextValue(tag),
                 digest: digest.map(TextValue),
@@ -84,7 +84,7 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
         }
         TagsCommand::Restore { control, of, removed_since, .. } => {
             let since = removed_since.map(unix_ms);
-            let request = ControlRequest::RestoreTags {
+            let request = AdminOperation::RestoreTags {
                 repository: of.map(|(name, _)| TextValue(name)),
                 removed_since_unix_ms: since,
             };
@@ -133,7 +133,7 @@ fn held(until_unix_ms: Option<u64>) -> String {
     until_unix_ms.map(text).unwrap_or_default()
 }
 
-fn draw(earlier: &[EarlierTag], now: SystemTime) -> String {
+fn draw(earlier: &[PastTag], now: SystemTime) -> String {
     if earlier.is_empty() {
         return "no earlier values\n".to_owned();
     }
@@ -216,7 +216,7 @@ retention had removed them, and removes nothing there until 1970-01-01 00:00 UTC
 
     #[test]
     fn a_history_says_who_changed_a_tag_and_when() {
-        let past = EarlierTag {
+        let past = PastTag {
             tag: "v1".to_owned(),
             digest: "sha256:12".to_owned(),
             pushed_unix_ms: 0,

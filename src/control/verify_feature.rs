@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
 use zot_config::Config;
-use zot_node::admin::{ControlRequest, ControlResponse, DecidedTag};
+use zot_node::admin::{AdminOperation, AdminEvent, DecidedTag};
 use zot_process::output;
 use zot_runtime::shutdown::ShutdownSignals;
 use zot_timing::rfc3339_millis;
@@ -67,18 +67,18 @@ async fn verify(config: &Config, interval: Duration, timeout: Duration) -> anyho
     let deciding = async {
         loop {
             let mut take = |response| match response {
-                ControlResponse::Item(item) => match serde_json::from_value(item) {
+                AdminEvent::Item(item) => match serde_json::from_value(item) {
                     Ok(decided) => log(&decided),
                     Err(error) => {
                         tracing::warn!(%error, "the running registry is a different release; restart it")
                     }
                 },
-                ControlResponse::Remark(remark) => tracing::info!("{remark}"),
-                ControlResponse::Progress(_) => {}
+                AdminEvent::Remark(remark) => tracing::info!("{remark}"),
+                AdminEvent::Progress(_) => {}
             };
             zot_node::admin::send_request(
                 config,
-                &ControlRequest::PlanRetention { repository: None },
+                &AdminOperation::PlanRetention { repository: None },
                 &mut take,
             )
             .await?;

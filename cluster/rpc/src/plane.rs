@@ -2,6 +2,7 @@
 
 use std::{future, net::SocketAddr, sync::Arc};
 
+use zot_admin::Administration;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use tokio::sync::watch;
@@ -44,6 +45,11 @@ pub trait ClusterPlane: Send + Sync + 'static {
 
     /// Returns what this node does in the background.
     async fn activity(&self) -> BackgroundActivity;
+
+    /// Returns what executes administrative operations on this node.
+    fn administration(&self) -> Option<&dyn Administration> {
+        None
+    }
 
     /// Notes the last changes in the audit log of a gateway. [`Self::activity`] returns those of
     /// all gateways.

@@ -106,3 +106,9 @@ impl ProvableMessage for v1::JoinRequest {
         ClusterCall::Join(&self.address)
     }
 }
+
+impl ProvableMessage for v1::RunOperationRequest {
+    fn call(&self) -> ClusterCall<'_> {
+        ClusterCall::Operation(&self.content)
+    }
+}

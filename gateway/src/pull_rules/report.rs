@@ -35,41 +35,7 @@ pub struct PullRuleReport {
     signatures: Option<ImageSignatureVerifier>,
 }
 
-/// The verdict of a rule on an image.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct CheckedRule {
-    /// The digest of the image.
-    pub image: String,
-    /// Its platform, such as `linux/amd64`; empty if unknown.
-    pub platform: String,
-    /// The rule: `signature`, `provenance` or `vulnerabilities`.
-    pub rule: String,
-    /// Whether the rule refuses the image.
-    pub refused: bool,
-    /// Whether the rule only logs that, and refuses no pull.
-    pub dry_run: bool,
-    /// Why.
-    pub reason: String,
-}
 
-/// An image that was pulled, and is refused by now.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct RefusedImage {
-    /// The image, by its tag.
-    pub image: String,
-    /// The digest of its manifest.
-    pub digest: String,
-    /// The rule that refuses it.
-    pub rule: String,
-    /// Why.
-    pub reason: String,
-    /// When it was pulled last, in milliseconds since the Unix epoch.
-    pub pulled_unix_ms: u64,
-    /// The user who did it; empty if unknown.
-    pub pulled_by: String,
-}
 
 impl PullRuleReport {
     /// The rules of `config`, and those of the registry's projects.

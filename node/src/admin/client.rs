@@ -8,7 +8,7 @@ use zot_config::Config;
 use zot_macros::boxed;
 
 use super::{
-    ControlRequest, ControlResponse,
+    AdminOperation, AdminEvent,
     error::ControlError,
     here, socket,
     wire::{self, SocketResponse},
@@ -29,8 +29,8 @@ impl From<OpenStoreError> for ControlError {
 #[boxed]
 pub async fn send_request(
     config: &Config,
-    request: &ControlRequest,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    request: &AdminOperation,
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<(), ControlError> {
     let Some((directory, stream)) = connect(config).await? else {
         return here::execute(config, request, take).await;
@@ -45,8 +45,8 @@ pub async fn send_request(
 /// request ends before.
 pub(super) async fn send_request_during<T>(
     config: &Config,
-    request: &ControlRequest,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    request: &AdminOperation,
+    take: &mut (dyn FnMut(AdminEvent) + Send),
     work: impl Future<Output = T>,
 ) -> Result<T, ControlError> {
     let early = || {
@@ -84,8 +84,8 @@ pub(super) async fn connect(
 /// process gives.
 pub(super) async fn call_process(
     stream: UnixStream,
-    request: &ControlRequest,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    request: &AdminOperation,
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> io::Result<Result<(), String>> {
     let (reader, mut writer) = stream.into_split();
     wire::send(&mut writer, &wire::call(request).map_err(io::Error::other)?).await?;

@@ -11,97 +11,19 @@ use zot_sync::{
 use zot_timing::unix_ms;
 
 use super::{
-    AcceptedName, ControlProgress, ImageName,
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    ImageReference, AdminProgress, ImageName,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 
-/// How the scheduled copies of a repository went. For a registry without a schedule, and for one
-/// that does not list its repositories, there is one without a repository.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopiedRepository {
-    /// The upstream.
-    pub upstream: String,
-    /// The requests that it still allows, if it says so.
-    pub requests_left: Option<u64>,
-    /// The requests that it allows in a period.
-    pub requests_limit: Option<u64>,
-    /// The length of the period, in seconds.
-    pub requests_period_s: Option<u64>,
-    /// The repository here.
-    pub repository: Option<String>,
-    /// Its name at the upstream.
-    pub there: Option<String>,
-    /// Whether it is being copied.
-    pub is_running: bool,
-    /// Tags whose images are here, after the last copy.
-    pub images: u64,
-    /// Tags whose images have no signature, and are not copied because of `onlySigned`.
-    pub unsigned: u64,
-    /// Tags that clients pushed here, which stay as they are.
-    pub pushed: u64,
-    /// Bytes that were copied since the process started.
-    pub bytes: u64,
-    /// When the last copy without a failure ended, in milliseconds since the Unix epoch.
-    pub copied_unix_ms: Option<u64>,
-    /// When the next copy begins; nothing without a schedule.
-    pub next_unix_ms: Option<u64>,
-    /// Why the last copy failed.
-    pub failure: Option<String>,
-    /// The tags of all repositories of this registry whose new images wait (`cooldown`). Only the
-    /// first entry about the registry has them.
-    #[serde(default)]
-    pub waiting: Vec<WaitingTag>,
-    /// The cached tags that clients got although this registry no longer has them. Only the first
-    /// entry about the registry has them.
-    #[serde(default)]
-    pub deleted_upstream: Vec<String>,
-}
 
-/// A tag whose new image at the upstream waits.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WaitingTag {
-    /// The repository here, with the tag.
-    pub image: String,
-    /// The new image.
-    pub digest: String,
-    /// When clients get it, in milliseconds since the Unix epoch; nothing if an administrator has
-    /// to accept it.
-    pub until_unix_ms: Option<u64>,
-    /// Whether the tag moves more often than its cooldown, so that no new image gets old enough.
-    #[serde(default)]
-    pub is_frozen: bool,
-}
 
-/// The result of copying a repository, or one of its tags, on request.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyResult {
-    /// The image, as it was requested.
-    pub image: String,
-    /// The registry that it came from; empty if none has it.
-    pub upstream: String,
-    /// Images that were copied.
-    pub copied: u64,
-    /// Their bytes that were not here.
-    pub bytes: u64,
-    /// Images that were here already.
-    pub unchanged: u64,
-    /// Images that have no signature, and were not copied because of `onlySigned`.
-    pub unsigned: u64,
-    /// Tags that clients pushed here, which stay as they are.
-    pub pushed: u64,
-    /// Tags whose new image waits (`cooldown`).
-    #[serde(default)]
-    pub waiting: u64,
-    /// Why something could not be copied.
-    pub failure: Option<String>,
-}
 
-impl ControlExecutor {
+impl NodeAdministration {
     /// Says how the scheduled copies went.
     pub(super) async fn list_copies(
         &self,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         if !self.is_running {
             return Err("no registry runs with this configuration, and only a running one knows its sync status".into());
@@ -129,12 +51,12 @@ impl ControlExecutor {
     pub(super) async fn copy_images(
         &self,
         images: &[ImageName],
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         let copies = self.copies()?;
         let on_progress = |CopyProgress { repository, done, all, bytes }: CopyProgress<'_>| {
             let megabytes = bytes / 1_000_000;
-            responses.progress(ControlProgress {
+            responses.progress(AdminProgress {
                 doing: format!("copying {repository}, {megabytes} MB so far"),
                 done,
                 all,
@@ -142,19 +64,17 @@ impl ControlExecutor {
         };
         for image in images {
             let ImageName { repository, tag } = image;
-            if !(self.owns)(&repository.0) {
+            if !(self.owns)(repository) {
                 return Err(format!(
-                    "another node of the cluster has {}: run this command on that node",
-                    repository.0
-                )
+                    "another node of the cluster has {repository}: run this command on that node, or with `--registry`")
                 .into());
             }
             responses
                 .item(
                     &copy(
-                        &self.node.pull_through().copies_of(&repository.0),
-                        &repository.0,
-                        tag.as_ref().map(|tag| &tag.0),
+                        &self.node.pull_through().copies_of(repository),
+                        repository,
+                        tag.as_ref(),
                         &image.to_string(),
                         &on_progress,
                     )
@@ -194,13 +114,13 @@ impl ControlExecutor {
     /// Lets images in that wait, and copies the tags that point to them.
     pub(super) async fn accept_images(
         &self,
-        images: &[AcceptedName],
-        responses: &ControlResponseSender,
+        images: &[ImageReference],
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         self.copies()?;
         for image in images {
-            let repository = &image.repository.0;
-            let reference = &image.reference.0;
+            let repository = &image.repository;
+            let reference = &image.reference;
             let copies = &self.node.pull_through().copies_of(repository);
             let accepted = self.node.pull_through().accept(repository, reference).await?;
             let AcceptedImage { digest, mut tags } = accepted

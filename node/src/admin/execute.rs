@@ -1,17 +1,21 @@
-//! Executes requests on the stores of this process.
+//! Executes operations on the stores of this process.
 
 use std::{fmt, sync::Arc};
 
-use tokio::sync::mpsc;
-pub(super) use zot_contract::BoxError;
-use zot_oci::RepositoryName;
+use futures::FutureExt as _;
+use zot_admin::{
+    AdminCall, AdminOperation, AdminResponses, AdminStream, Administration, start_operation,
+};
+use zot_contract::BoxError;
 
-use super::{ControlRequest, ControlResponse, response::ControlResponseSender};
+use zot_oci::RepositoryName;
+use zot_runtime::schedule::ProcessRoles;
+
 use crate::StorageNode;
 
-/// Executes requests on the stores of this process. Clones share them.
+/// Executes operations on the stores of this process. Clones share them.
 #[derive(Clone)]
-pub(crate) struct ControlExecutor {
+pub struct NodeAdministration {
     pub(super) node: Arc<StorageNode>,
     /// The newest format of the stores that all processes which use them read and write.
     pub(super) format: Arc<dyn Fn() -> u32 + Send + Sync>,
@@ -21,92 +25,79 @@ pub(crate) struct ControlExecutor {
     pub(super) is_running: bool,
 }
 
-impl ControlExecutor {
-    /// For a process that runs.
-    pub(crate) fn new(
-        node: Arc<StorageNode>,
-        format: impl Fn() -> u32 + Send + Sync + 'static,
-        owns: impl Fn(&RepositoryName) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        Self { node, format: Arc::new(format), owns: Arc::new(owns), is_running: true }
+impl NodeAdministration {
+    /// For a process that serves clients.
+    pub fn new(node: &Arc<StorageNode>, roles: Arc<dyn ProcessRoles>) -> Self {
+        let owner = Arc::clone(node);
+        Self {
+            node: Arc::clone(node),
+            format: Arc::new(move || roles.format()),
+            owns: Arc::new(move |name| owner.owns(name)),
+            is_running: true,
+        }
     }
 
     /// For a process that has opened the stores for one command.
-    pub(super) fn of_command(node: Arc<StorageNode>, format: u32) -> Self {
+    pub(super) fn for_command(node: Arc<StorageNode>, format: u32) -> Self {
         Self { node, format: Arc::new(move || format), owns: Arc::new(|_| true), is_running: false }
     }
 
-    /// Executes a request. Returns its responses, and the work, which has to be polled until it
-    /// ends. Dropping the work stops it.
-    pub(super) fn execute(
-        &self,
-        request: ControlRequest,
-    ) -> (mpsc::Receiver<ControlResponse>, impl Future<Output = Result<(), BoxError>> + Send + use<>)
-    {
-        let (responses, receiver) = ControlResponseSender::new();
-        let executor = self.clone();
-        let work = async move {
-            match request {
-                ControlRequest::PlanCollection => executor.plan_collection(&responses).await,
-                ControlRequest::CollectGarbage => executor.collect_garbage(&responses).await,
-                ControlRequest::PlanRetention { repository } => {
-                    executor.plan_retention(repository.map(|name| name.0), &responses).await
-                }
-                ControlRequest::ConfirmRetention { repository } => {
-                    executor.confirm_retention(repository.map(|name| name.0), &responses).await
-                }
-                ControlRequest::Scrub => executor.scrub(&responses).await,
-                ControlRequest::ListEarlierTags { repository, tag } => {
-                    executor
-                        .list_earlier_tags(&repository.0, tag.map(|tag| tag.0), &responses)
-                        .await
-                }
-                ControlRequest::RestoreTag { repository, tag, digest } => {
-                    executor
-                        .restore_tag(
-                            &repository.0,
-                            &tag.0,
-                            digest.map(|digest| digest.0),
-                            &responses,
-                        )
-                        .await
-                }
-                ControlRequest::RestoreTags { repository, removed_since_unix_ms } => {
-                    executor
-                        .restore_tags(
-                            repository.map(|name| name.0),
-                            removed_since_unix_ms,
-                            &responses,
-                        )
-                        .await
-                }
-                ControlRequest::ScanImage { image } => {
-                    executor.scan_image(&image, &responses).await
-                }
-                ControlRequest::ListCopies => executor.list_copies(&responses).await,
-                ControlRequest::CopyImages { images } => {
-                    executor.copy_images(&images, &responses).await
-                }
-                ControlRequest::ShowReplication => executor.show_replication(&responses).await,
-                // The listener takes the connection before. Without a process, there is none.
-                ControlRequest::OpenRegistry => Err("no registry runs".into()),
-                ControlRequest::AcceptImages { images } => {
-                    executor.accept_images(&images, &responses).await
-                }
-                ControlRequest::Migrate => executor.migrate(&responses).await,
-                ControlRequest::ReleaseAdopted(it) => {
-                    executor.release_adopted(it, &responses).await
-                }
-                ControlRequest::ListContent => executor.list_content(&responses).await,
-                ControlRequest::Restore(restore) => executor.restore(&restore, &responses).await,
+    /// Executes an operation. It may be cancelled at any `await`.
+    pub(super) async fn run(
+        self,
+        call: AdminCall,
+        responses: AdminResponses,
+    ) -> Result<(), BoxError> {
+        use AdminOperation as O;
+        let responses = &responses;
+        let user = call.user.as_deref();
+        match call.operation {
+            O::PlanCollection => self.plan_collection(responses).await,
+            O::CollectGarbage => self.collect_garbage(responses).await,
+            O::PlanRetention { repository } => self.plan_retention(repository, responses).await,
+            O::ConfirmRetention { repository } => {
+                self.confirm_retention(repository, responses).await
             }
-        };
-        (receiver, work)
+            O::Scrub => self.scrub(responses).await,
+            O::ListEarlierTags { repository, tag } => {
+                self.list_earlier_tags(&repository, tag, responses).await
+            }
+            O::RestoreTag { repository, tag, digest } => {
+                self.restore_tag(user, &repository, &tag, digest, responses).await
+            }
+            O::RestoreTags { repository, removed_since_unix_ms } => {
+                self.restore_tags(user, repository, removed_since_unix_ms, responses).await
+            }
+            O::ScanImage { image } => self.scan_image(&image, responses).await,
+            O::ListCopies => self.list_copies(responses).await,
+            O::CopyImages { images } => self.copy_images(&images, responses).await,
+            O::AcceptImages { images } => self.accept_images(&images, responses).await,
+            O::ShowReplication => self.show_replication(responses).await,
+            O::Migrate => self.migrate(responses).await,
+            O::ReleaseAdopted(request) => self.release_adopted(request, responses).await,
+            O::ListContent => self.list_content(responses).await,
+            O::Restore(request) => self.restore(&request, responses).await,
+            // The listener takes the connection before. Without a process, there is none.
+            O::OpenRegistry => Err("no registry runs".into()),
+            O::CheckRules { .. }
+            | O::ListRefusedImages
+            | O::ShowCluster
+            | O::JoinNode { .. }
+            | O::DrainNode { .. }
+            | O::UndrainNode { .. }
+            | O::RemoveNode { .. } => Err("only a gateway executes this operation".into()),
+        }
     }
 }
 
-impl fmt::Debug for ControlExecutor {
+impl Administration for NodeAdministration {
+    fn execute(&self, call: AdminCall) -> AdminStream {
+        start_operation(|responses| self.clone().run(call, responses).boxed())
+    }
+}
+
+impl fmt::Debug for NodeAdministration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ControlExecutor").field("node", &self.node).finish_non_exhaustive()
+        f.debug_struct("NodeAdministration").field("node", &self.node).finish_non_exhaustive()
     }
 }

@@ -11,56 +11,27 @@ use zot_maintenance::{
 use zot_oci::RepositoryName;
 
 use super::{
-    ControlProgress,
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    AdminProgress,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 use crate::{
     retention::{GarbageSettings, SWEEP_EVERY},
     stores::OpenedStore,
 };
 
-/// The garbage that was collected in a repository.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CollectedRepository {
-    /// The repository.
-    pub repository: String,
-    /// Removed manifests.
-    pub manifests: usize,
-    /// Removed blobs.
-    pub blobs: usize,
-    /// Freed bytes.
-    pub bytes: u64,
-}
 
-/// Content that garbage collection removes from a repository.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PlannedContent {
-    /// The repository.
-    pub repository: String,
-    /// The content.
-    pub digest: String,
-    /// `manifest` or `blob`.
-    pub kind: String,
-    /// Why it goes, for people.
-    pub reason: String,
-    /// The time from which it may be removed, in milliseconds since the Unix epoch.
-    pub due_unix_ms: u64,
-    /// The bytes that become free. A blob that several repositories have counts where it goes last,
-    /// and not at all if one of them keeps it.
-    pub bytes: u64,
-}
 
-impl ControlExecutor {
+impl NodeAdministration {
     /// Names what garbage collection removes from all repositories, whichever process owns them.
     pub(super) async fn plan_collection(
         &self,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         for (store, settings) in self.collecting(responses).await? {
-            responses.progress(ControlProgress {
+            responses.progress(AdminProgress {
                 doing: "planning".to_owned(),
-                ..ControlProgress::default()
+                ..AdminProgress::default()
             });
             self.remark_on_dry_run(store, settings, responses).await?;
             let rules = settings.rules(self.node.projects()).await?;
@@ -89,7 +60,7 @@ impl ControlExecutor {
     /// owns them, at any time of day.
     pub(super) async fn collect_garbage(
         &self,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         for (store, settings) in self.collecting(responses).await? {
             if let Some(ahead) = settings.clock.jumped() {
@@ -111,7 +82,7 @@ impl ControlExecutor {
         &self,
         store: &OpenedStore,
         settings: &GarbageSettings,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         responses.progress(progress("looking for garbage".to_owned()));
         if !self.remark_on_dry_run(store, settings, responses).await? {
@@ -153,7 +124,7 @@ impl ControlExecutor {
     /// there are only others.
     pub(super) async fn collecting(
         &self,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<Vec<(&OpenedStore, &GarbageSettings)>, BoxError> {
         let mut collecting = Vec::new();
         for store in self.node.stores() {
@@ -189,7 +160,7 @@ impl ControlExecutor {
         &self,
         store: &OpenedStore,
         settings: &GarbageSettings,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<bool, BoxError> {
         let is_dry_run = settings.policies().is_dry_run();
         if is_dry_run {
@@ -219,8 +190,8 @@ async fn reason_to_keep(store: &OpenedStore) -> Result<Option<String>, BoxError>
     }))
 }
 
-fn progress(doing: String) -> ControlProgress {
-    ControlProgress { doing, ..ControlProgress::default() }
+fn progress(doing: String) -> AdminProgress {
+    AdminProgress { doing, ..AdminProgress::default() }
 }
 
 impl From<PlannedRemoval> for PlannedContent {

@@ -17,7 +17,7 @@ use zot_config::Config;
 use zot_contract::Registry;
 use zot_runtime::tasks::BackgroundTasks;
 
-use super::{ControlError, ControlExecutor, ControlProgress, ControlRequest, ControlResponse};
+use super::{ControlError, NodeAdministration, AdminProgress, AdminOperation, AdminEvent};
 use crate::{
     RepositoryOwnership, StorageNode,
     jobs::adoption,
@@ -30,8 +30,8 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(60);
 /// Opens the stores and executes a request.
 pub(super) async fn execute(
     config: &Config,
-    request: &ControlRequest,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    request: &AdminOperation,
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<(), ControlError> {
     execute_during(config, request, take, pending::<()>()).await.map(drop)
 }
@@ -39,7 +39,7 @@ pub(super) async fn execute(
 /// Opens the stores, and lets `work` use them.
 pub(super) async fn with_registry<T>(
     config: &Config,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
     work: impl AsyncFnOnce(Arc<dyn Registry>) -> T,
 ) -> Result<T, ControlError> {
     check_metadata(config, false).await?;
@@ -77,19 +77,19 @@ fn for_command(
 /// work if that ended first.
 pub(super) async fn execute_during<T>(
     config: &Config,
-    request: &ControlRequest,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    request: &AdminOperation,
+    take: &mut (dyn FnMut(AdminEvent) + Send),
     work: impl Future<Output = T>,
 ) -> Result<Option<T>, ControlError> {
-    let is_migration = *request == ControlRequest::Migrate;
+    let is_migration = *request == AdminOperation::Migrate;
     check_metadata(config, is_migration).await?;
-    let (config, _temporary) = for_command(config, request.needs_upstreams())?;
+    let (config, _temporary) = for_command(config, needs_upstreams(request))?;
     let node = Arc::new(open(&config, take).await?);
     for (_, tree) in node.adoptions() {
         if is_migration {
             adoption::expect_adoptable(&config).map_err(ControlError::Failed)?;
         } else if tree.has_adopted().await.is_ok_and(|has_adopted| !has_adopted) {
-            take(ControlResponse::Remark(format!(
+            take(AdminEvent::Remark(format!(
                 "the images in `{}` are left out: `zot migrate` or a start adopts them",
                 tree.location()
             )));
@@ -98,8 +98,8 @@ pub(super) async fn execute_during<T>(
     // Other processes that use a shared store may be of an older release, so that its format has to
     // stay.
     let format = if stores::are_shared(&config) { 0 } else { zot_storage::format::FORMAT };
-    let (mut responses, executing) =
-        ControlExecutor::of_command(Arc::clone(&node), format).execute(request.clone());
+    let (sender, mut responses) = AdminResponses::channel();
+    let executing = NodeAdministration::for_command(Arc::clone(&node), format).run(request.clone().into(), sender);
     let mut executing = Box::pin(executing.fuse());
     let taking = async move {
         while let Some(response) = responses.recv().await {
@@ -119,15 +119,20 @@ pub(super) async fn execute_during<T>(
     outcome.and_then(|done| closed.map(|()| done).map_err(Into::into)).map_err(ControlError::Failed)
 }
 
+fn needs_upstreams(operation: &AdminOperation) -> bool {
+    use AdminOperation::{AcceptImages, CopyImages, ListCopies};
+    matches!(operation, ListCopies | CopyImages { .. } | AcceptImages { .. })
+}
+
 /// Opens the stores. If they have no metadata yet, that takes long and shows its progress.
 async fn open(
     config: &Config,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<StorageNode, ControlError> {
     let (sender, mut read) = mpsc::unbounded_channel();
     let progress = move |done: usize, all: usize| {
         sender
-            .send(ControlProgress {
+            .send(AdminProgress {
                 doing: "reading image layouts".to_owned(),
                 done: done as u64,
                 all: all as u64,
@@ -147,7 +152,7 @@ async fn open(
     loop {
         tokio::select! {
             opened = &mut opening => return Ok(opened?),
-            Some(progress) = read.recv() => take(ControlResponse::Progress(progress)),
+            Some(progress) = read.recv() => take(AdminEvent::Progress(progress)),
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
+use futures::StreamExt as _;
+use zot_admin::Administration as _;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, BufReader},
     net::{UnixStream, unix::OwnedWriteHalf},
@@ -12,7 +14,7 @@ use zot_config::Config;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 
 use super::{
-    ControlExecutor, ControlRequest, ControlResponse,
+    NodeAdministration, AdminOperation, AdminEvent,
     registry::RegistryConnections,
     socket::{self, ControlSocket},
     wire::{self, SocketResponse, WORKING_EVERY},
@@ -26,7 +28,7 @@ const REQUESTS_MAX: usize = 16;
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Listens for commands among `tasks`, if other processes cannot open the stores themselves.
-pub(crate) fn start(executor: ControlExecutor, config: &Config, tasks: &BackgroundTasks) {
+pub(crate) fn start(executor: NodeAdministration, config: &Config, tasks: &BackgroundTasks) {
     let Some(directory) = socket::directory(config) else { return };
     match ControlSocket::listen(&directory) {
         Ok(socket) => {
@@ -51,7 +53,7 @@ fn refuse(directory: &Path, error: &io::Error) {
 
 async fn take_commands(
     socket: ControlSocket,
-    executor: ControlExecutor,
+    executor: NodeAdministration,
     registry: RegistryConnections,
     tasks: BackgroundTasks,
 ) {
@@ -82,7 +84,7 @@ async fn take_commands(
 /// Executes the request of one caller, unless the caller ends first.
 async fn serve(
     stream: UnixStream,
-    executor: &ControlExecutor,
+    executor: &NodeAdministration,
     registry: &RegistryConnections,
 ) -> io::Result<()> {
     let (reader, mut writer) = stream.into_split();
@@ -92,22 +94,17 @@ async fn serve(
         Ok(request) => request,
         Err(reason) => return reply(&mut writer, &SocketResponse::Failed(reason)).await,
     };
-    if request == ControlRequest::OpenRegistry {
+    if request == AdminOperation::OpenRegistry {
         let stream = reader.into_inner().reunite(writer).map_err(io::Error::other)?;
         return registry.take(stream).await;
     }
     tracing::info!(?request, "received a command");
-    let (responses, work) = executor.execute(request);
+    let mut messages = executor.execute(request.into());
     let working = async {
-        // Both go on at the same time: the work may hold locks, and must not wait for a caller that
-        // does not read.
-        let (outcome, ()) =
-            tokio::try_join!(async { Ok(work.await) }, write(&mut writer, responses))?;
-        let last = outcome.map_or_else(
-            |error| SocketResponse::Failed(chain(&*error).to_string()),
-            |()| SocketResponse::Done,
-        );
-        reply(&mut writer, &last).await
+        while let Some(message) = messages.next().await {
+            reply(&mut writer, &message.into()).await?;
+        }
+        Ok(())
     };
     tokio::select! {
         done = working => done,
@@ -115,19 +112,6 @@ async fn serve(
     }
 }
 
-/// Writes responses as they arrive, and a heartbeat while there are none.
-async fn write(
-    writer: &mut OwnedWriteHalf,
-    mut responses: Receiver<ControlResponse>,
-) -> io::Result<()> {
-    loop {
-        match timeout(WORKING_EVERY, responses.recv()).await {
-            Ok(Some(response)) => reply(writer, &SocketResponse::Answer(response)).await?,
-            Ok(None) => return Ok(()),
-            Err(_) => reply(writer, &SocketResponse::Working).await?,
-        }
-    }
-}
 
 async fn reply(writer: &mut OwnedWriteHalf, reply: &SocketResponse) -> io::Result<()> {
     wire::send(writer, &wire::line(reply).map_err(io::Error::other)?).await

@@ -9,9 +9,9 @@ use zot_macros::boxed;
 use zot_oci::RepositoryName;
 
 use super::{
-    ControlError, ControlProgress, ControlResponse,
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    ControlError, AdminProgress, AdminEvent,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 use crate::{jobs::adoption, stores};
 
@@ -23,31 +23,10 @@ const NO_TREE: &str = "found no storage of Distribution (`docker/registry/v2/rep
 
 const NOT_ADOPTED: &str = "there is nothing to release: no storage of Distribution was adopted";
 
-/// A protection of adopted content that the operator can end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum ReleaseSubject {
-    /// Distribution's files.
-    Storage,
-    /// The hold on images without a tag.
-    Untagged,
-}
 
-/// The request to end a protection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReleaseRequest {
-    /// The protection.
-    pub subject: ReleaseSubject,
-    /// Whether to count only.
-    pub is_dry_run: bool,
-    /// Whether to delete content that could not be adopted too.
-    pub is_forced: bool,
-    /// Whether Distribution is known to have stopped, although it has written lately.
-    pub is_source_stopped: bool,
-}
 
-fn progress_of(doing: &str, done: u64, all: u64) -> ControlProgress {
-    ControlProgress { doing: doing.to_owned(), done, all }
+fn progress_of(doing: &str, done: u64, all: u64) -> AdminProgress {
+    AdminProgress { doing: doing.to_owned(), done, all }
 }
 
 /// Reports what an adoption would do, without opening the stores.
@@ -57,13 +36,13 @@ fn progress_of(doing: &str, done: u64, all: u64) -> ControlProgress {
 #[boxed]
 pub async fn survey_distribution(
     config: &Config,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<MigrationReport, ControlError> {
     let take = Mutex::new(take);
     let mut report = MigrationReport::default();
     let mut places = Vec::new();
     let progress = |doing: &'static str, done: u64, all: u64| {
-        (*take.lock())(ControlResponse::Progress(progress_of(doing, done, all)));
+        (*take.lock())(AdminEvent::Progress(progress_of(doing, done, all)));
     };
     let sections: Vec<_> = config.storage.stores().map(|(_, store)| store).collect();
     for store in sections {
@@ -83,9 +62,9 @@ pub async fn survey_distribution(
     if report.sources.is_empty() { Err(ControlError::Failed(NO_TREE.into())) } else { Ok(report) }
 }
 
-impl ControlExecutor {
+impl NodeAdministration {
     /// Makes a pass over each tree. Sends reports that add up to the result.
-    pub(super) async fn migrate(&self, responses: &ControlResponseSender) -> Result<(), BoxError> {
+    pub(super) async fn migrate(&self, responses: &AdminResponses) -> Result<(), BoxError> {
         let progress =
             |doing: &'static str, done, all| responses.progress(progress_of(doing, done, all));
         let mut has_tree = false;
@@ -113,7 +92,7 @@ impl ControlExecutor {
     pub(super) async fn release_adopted(
         &self,
         ReleaseRequest { subject, is_dry_run, is_forced, is_source_stopped }: ReleaseRequest,
-        answers: &ControlResponseSender,
+        answers: &AdminResponses,
     ) -> Result<(), BoxError> {
         let progress =
             |doing: &'static str, done, all| answers.progress(progress_of(doing, done, all));

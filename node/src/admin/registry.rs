@@ -18,7 +18,7 @@ use zot_rpc::{
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 
 use super::{
-    ControlError, ControlRequest, ControlResponse, client, here, socket,
+    ControlError, AdminOperation, AdminEvent, client, here, socket,
     wire::{self, LINE_BYTES_MAX, SocketResponse},
 };
 
@@ -73,7 +73,7 @@ impl PlaneNetwork for ControlNetwork {
     async fn connect(&self, _: &str) -> io::Result<PlaneConnection> {
         let stream = socket::connect(&self.directory).await?;
         let mut stream = stream.ok_or(io::ErrorKind::ConnectionRefused)?;
-        let request = wire::call(&ControlRequest::OpenRegistry).map_err(io::Error::other)?;
+        let request = wire::call(&AdminOperation::OpenRegistry).map_err(io::Error::other)?;
         stream.write_all(&request).await?;
         // One byte at a time: what follows the line belongs to the plane.
         let mut line = Vec::new();
@@ -96,7 +96,7 @@ impl PlaneNetwork for ControlNetwork {
 /// The registry cannot be reached, or its stores cannot be opened.
 pub async fn with_registry<T>(
     config: &Config,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
     work: impl AsyncFnOnce(Arc<dyn Registry>) -> T,
 ) -> Result<T, ControlError> {
     let Some((directory, _)) = client::connect(config).await? else {

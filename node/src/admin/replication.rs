@@ -4,35 +4,20 @@ use serde::{Deserialize, Serialize};
 use zot_replication::{PeerStatus, RepositoryStatus};
 
 use super::{
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 
-/// A row of the status: a site or a target, or one of its repositories.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "camelCase")]
-pub enum ReplicationLine {
-    /// A site or a target, with the sums of its repositories.
-    Site(PeerStatus),
-    /// A repository.
-    Repository {
-        /// The name of the site or target.
-        site: String,
-        /// Its state.
-        #[serde(flatten)]
-        status: RepositoryStatus,
-    },
-}
 
-impl ControlExecutor {
+impl NodeAdministration {
     pub(super) async fn show_replication(
         &self,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         let replicator =
             self.node.replicator().ok_or("the configuration has no `extensions.replication`")?;
         if !self.is_running {
-            return Err("no registry runs with this configuration on this host: run this command beside the registry, or beside a node of its cluster".into());
+            return Err("no registry runs with this configuration on this host: run this command beside the registry, or with `--registry`".into());
         }
         for mut site in replicator.status_with_matches().await {
             let name = site.name.clone();

@@ -7,57 +7,20 @@ use zot_oci::RepositoryName;
 use zot_runtime::telemetry::AUDITED;
 
 use super::{
-    ControlProgress,
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    AdminProgress,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 use crate::{repositories::all_repositories, stores::OpenedStore};
 
-/// The decision about a tag, or about a manifest without tags.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DecidedTag {
-    /// The repository.
-    pub repository: String,
-    /// The tag; nothing for a manifest without tags.
-    pub tag: Option<String>,
-    /// The manifest.
-    pub digest: String,
-    /// Whether it stays.
-    pub keeps: bool,
-    /// The rule that decided, in zot's words.
-    pub reason: String,
-    /// When it was pushed, in milliseconds since the Unix epoch.
-    pub pushed_unix_ms: u64,
-    /// When it was pulled last; nothing if no pull was counted.
-    pub pulled_unix_ms: Option<u64>,
-    /// The bytes that become free if it goes. A layer of several tags that go counts for the last
-    /// of them.
-    pub bytes: u64,
-    /// The time until which it stays all the same, in milliseconds since the Unix epoch, because
-    /// the rules may have a mistake. [`HELD_UNTIL_CONFIRMED_UNIX_MS`] if they have a known fault.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub held_until_unix_ms: Option<u64>,
-}
 
-/// A repository from which the next run of retention removes what it was held for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConfirmedRetention {
-    /// The repository.
-    pub repository: String,
-    /// The tags that go.
-    pub tags: usize,
-    /// All tags.
-    pub all_tags: usize,
-    /// The untagged images that go.
-    pub untagged: usize,
-}
 
-impl ControlExecutor {
+impl NodeAdministration {
     /// Decides about the tags of all repositories, or of one, as the next run does.
     pub(super) async fn plan_retention(
         &self,
         only: Option<RepositoryName>,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         for (store, settings) in self.collecting(responses).await? {
             let names = self.repositories_in(store, only.as_ref()).await?;
@@ -67,7 +30,7 @@ impl ControlExecutor {
             self.remark_on_dry_run(store, settings, responses).await?;
             let rules = settings.rules(self.node.projects()).await?;
             for (done, name) in names.iter().enumerate() {
-                responses.progress(ControlProgress {
+                responses.progress(AdminProgress {
                     doing: format!("evaluating {name}"),
                     done: done as u64,
                     all: names.len() as u64,
@@ -88,13 +51,13 @@ impl ControlExecutor {
     pub(super) async fn confirm_retention(
         &self,
         only: Option<RepositoryName>,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         for (store, settings) in self.collecting(responses).await? {
             let names = self.repositories_in(store, only.as_ref()).await?;
             let rules = settings.rules(self.node.projects()).await?;
             for (done, name) in names.iter().enumerate() {
-                responses.progress(ControlProgress {
+                responses.progress(AdminProgress {
                     doing: format!("checking {name}"),
                     done: done as u64,
                     all: names.len() as u64,

@@ -7,50 +7,29 @@ use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_storage::Engine;
 
 use super::{
-    ControlProgress, ImageName,
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    AdminProgress, ImageName,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 use crate::scans::scan_all;
 
-/// A known vulnerability in one package of an image.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct FoundVulnerability {
-    /// How bad it is: `CRITICAL`, `HIGH`, `MEDIUM`, `LOW` or `UNKNOWN`.
-    pub severity: String,
-    /// Its identifier.
-    pub id: String,
-    /// The package.
-    pub package: String,
-    /// The version in the image.
-    pub installed: String,
-    /// The version in which it is fixed; empty if there is none.
-    pub fixed: String,
-    /// Its title.
-    pub title: String,
-    /// A page about it.
-    pub reference: String,
-    /// Whether there may be more, in images of the same index that could not be scanned.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub incomplete: bool,
-}
 
-impl ControlExecutor {
+impl NodeAdministration {
     /// Scans an image if nobody has done it yet, and names its vulnerabilities. Fails if it finds
     /// none, and could not scan everything.
     pub(super) async fn scan_image(
         &self,
         image: &ImageName,
-        responses: &ControlResponseSender,
+        responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         let scans = self
             .node
             .scans()
             .ok_or("images are not scanned: add `\"cve\": {}` to `extensions.search`")?;
-        let repository = &image.repository.0;
-        let engine = &self.node.store_of(&image.repository.0).engine;
+        let repository = &image.repository;
+        let engine = &self.node.store_of(&image.repository).engine;
         let latest = || "latest".parse::<Tag>();
-        let tag = image.tag.as_ref().map_or_else(latest, |tag| Ok(tag.0.clone()))?;
+        let tag = image.tag.as_ref().map_or_else(latest, |tag| Ok(tag.clone()))?;
         let info = engine
             .stat_manifest(
                 &CallContext::internal(),
@@ -60,7 +39,7 @@ impl ControlExecutor {
             .await?;
         let on_progress = |doing: &str| {
             responses
-                .progress(ControlProgress { doing: doing.to_owned(), ..ControlProgress::default() })
+                .progress(AdminProgress { doing: doing.to_owned(), ..AdminProgress::default() })
         };
         let database = match scans.scanner.database().await {
             Some(database) => database,
@@ -111,7 +90,7 @@ async fn read_reports(
     repository: &RepositoryName,
     digests: &[Digest],
     database: &str,
-    responses: &ControlResponseSender,
+    responses: &AdminResponses,
 ) -> Result<(Vec<ScanReport>, Vec<String>), BoxError> {
     let (mut reports, mut missing) = (Vec::new(), Vec::new());
     for digest in digests {

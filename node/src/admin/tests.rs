@@ -8,6 +8,8 @@ use std::{
     sync::Arc,
 };
 
+use zot_oci::{Digest, RepositoryName};
+use zot_contract::PastTag;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -25,15 +27,16 @@ use super::{
 };
 use crate::StorageNode;
 
-fn requests() -> Vec<ControlRequest> {
-    let (repository, tag) = (TextValue("a/b".parse().unwrap()), TextValue("v1".parse().unwrap()));
+fn requests() -> Vec<AdminOperation> {
+    let repository: RepositoryName = "a/b".parse().unwrap();
+let tag = "v1".parse().unwrap();
     vec![
-        ControlRequest::CollectGarbage,
-        ControlRequest::ListEarlierTags { repository: repository.clone(), tag: None },
-        ControlRequest::RestoreTag {
+        AdminOperation::CollectGarbage,
+        AdminOperation::ListEarlierTags { repository: repository.clone(), tag: None },
+        AdminOperation::RestoreTag {
             repository,
             tag,
-            digest: Some(TextValue(Digest::sha256(b"x"))),
+            digest: Some(Digest::sha256(b"x")),
         },
     ]
 }
@@ -107,10 +110,10 @@ impl Serving {
         self.config.storage.default.root_directory.join("_zot/control.sock")
     }
 
-    async fn send_request(&self, request: &ControlRequest) -> Result<Vec<Value>, ControlError> {
+    async fn send_request(&self, request: &AdminOperation) -> Result<Vec<Value>, ControlError> {
         let mut items = Vec::new();
         send_request(&self.config, request, &mut |answer| {
-            if let ControlResponse::Item(item) = answer {
+            if let AdminEvent::Item(item) = answer {
                 items.push(item);
             }
         })
@@ -150,21 +153,21 @@ async fn a_tag_comes_back_through_the_running_process_and_without_it() {
         let client = SuiteClient::new(&serving.node.registry(), "a");
         let pushed = client.push_image(1, &["v1"]).await.digest;
         client.delete("v1").await.unwrap();
-        let (repository, tag) = (TextValue("a".parse().unwrap()), TextValue("v1".parse().unwrap()));
+        let repository: RepositoryName = "a".parse().unwrap();
+let tag = "v1".parse().unwrap();
         let earlier = serving
-            .send_request(&ControlRequest::ListEarlierTags {
+            .send_request(&AdminOperation::ListEarlierTags {
                 repository: repository.clone(),
                 tag: None,
             })
             .await
             .unwrap();
-        let earlier: Vec<EarlierTag> =
+        let earlier: Vec<PastTag> =
             earlier.into_iter().map(|item| serde_json::from_value(item).unwrap()).collect();
         assert_eq!(
-            (earlier[0].digest.clone(), earlier[0].was_deleted, earlier.len()),
-            (pushed.to_string(), true, 1)
+            (earlier[0].digest, earlier[0].was_deleted, earlier.len()), (pushed, true, 1)
         );
-        let restore = ControlRequest::RestoreTag { repository, tag, digest: None };
+        let restore = AdminOperation::RestoreTag { repository, tag, digest: None };
         assert_eq!(
             serving.send_request(&restore).await.unwrap(),
             [json!({"digest": pushed.to_string()})]
@@ -221,7 +224,7 @@ async fn a_process_refuses_what_it_does_not_know_and_goes_on() {
     flood.write_all(&vec![b' '; 2 * LINE_BYTES_MAX]).ok();
     let stream = UnixStream::connect(serving.socket()).await.unwrap();
     assert_eq!(
-        call_process(stream, &ControlRequest::CollectGarbage, &mut |_| {}).await.unwrap(),
+        call_process(stream, &AdminOperation::CollectGarbage, &mut |_| {}).await.unwrap(),
         Ok(())
     );
     serving.stop().await;
@@ -232,13 +235,13 @@ async fn a_store_whose_process_does_not_listen_is_busy_and_one_that_does_not_exi
     let serving = Serving::start("root").await;
     fs::remove_file(serving.socket()).unwrap();
     assert!(matches!(
-        serving.send_request(&ControlRequest::CollectGarbage).await,
+        serving.send_request(&AdminOperation::CollectGarbage).await,
         Err(ControlError::Busy { .. })
     ));
     serving.stop().await;
     let mut config = serving.config.clone();
     config.storage.default.root_directory = serving.directory.path().join("absent");
-    let asked = send_request(&config, &ControlRequest::CollectGarbage, &mut |_| {}).await;
+    let asked = send_request(&config, &AdminOperation::CollectGarbage, &mut |_| {}).await;
     assert!(
         matches!(asked, Err(ControlError::NoStore { .. }))
             && !config.storage.default.root_directory.exists()
@@ -257,7 +260,7 @@ async fn metadata_of_a_remote_store_are_not_made_where_its_registry_does_not_run
     let config = Config::parse(Path::new("c.json"), &text).unwrap().config;
     let refused = async || {
         let error =
-            send_request(&config, &ControlRequest::CollectGarbage, &mut |_| {}).await.unwrap_err();
+            send_request(&config, &AdminOperation::CollectGarbage, &mut |_| {}).await.unwrap_err();
         assert!(
             matches!(error, ControlError::NoMetadata { .. })
                 && error.to_string().contains(root.to_str().unwrap()),

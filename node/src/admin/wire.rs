@@ -12,7 +12,7 @@ use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _,
 };
 
-use super::{ControlRequest, ControlResponse, execute::BoxError};
+use super::{AdminOperation, AdminEvent, execute::BoxError};
 
 /// The version of this protocol. New requests and responses need no new one.
 const VERSION: u32 = 1;
@@ -20,11 +20,7 @@ const VERSION: u32 = 1;
 /// The longest line. Requests have a few names, and responses are sent in parts.
 pub(super) const LINE_BYTES_MAX: usize = 1 << 20;
 
-/// The longest time between two lines, for both ends.
-pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 
-/// How often a process that works says so.
-pub(super) const WORKING_EVERY: Duration = Duration::from_secs(5);
 
 /// The first and only line of a caller.
 #[derive(Serialize, Deserialize)]
@@ -35,23 +31,34 @@ struct SocketRequest {
     request: Value,
 }
 
-/// A line of the process that executes a request.
+/// An [`AdminMessage`] as the socket has it, also in the previous release.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum SocketResponse {
-    Answer(ControlResponse),
+    Answer(AdminEvent),
     Working,
     Done,
     Failed(String),
 }
 
+impl From<AdminMessage> for SocketResponse {
+    fn from(message: AdminMessage) -> Self {
+        match message {
+            AdminMessage::Event(event) => Self::Answer(event),
+            AdminMessage::Heartbeat {} => Self::Working,
+            AdminMessage::Done {} => Self::Done,
+            AdminMessage::Failed(reason) => Self::Failed(reason),
+        }
+    }
+}
+
 /// Writes the line of a request.
-pub(super) fn call(request: &ControlRequest) -> Result<Vec<u8>, BoxError> {
+pub(super) fn call(request: &AdminOperation) -> Result<Vec<u8>, BoxError> {
     line(&SocketRequest { version: VERSION, request: serde_json::to_value(request)? })
 }
 
 /// Reads the line of a request. The error is for the caller.
-pub(super) fn read_call(line: &[u8]) -> Result<ControlRequest, String> {
+pub(super) fn read_call(line: &[u8]) -> Result<AdminOperation, String> {
     let SocketRequest { version, request } = serde_json::from_slice(line)
         .map_err(|error| format!("the request is not a JSON object with a version: {error}"))?;
     let other_release = "restart the registry with the release of this command";
@@ -60,7 +67,7 @@ pub(super) fn read_call(line: &[u8]) -> Result<ControlRequest, String> {
             "the running registry understands version {VERSION} of requests, and this command sent version {version}: {other_release}"
         ));
     }
-    ControlRequest::deserialize(request).map_err(|error| {
+    AdminOperation::deserialize(request).map_err(|error| {
         format!("the running registry does not know this request ({error}): {other_release}")
     })
 }
@@ -107,5 +114,5 @@ pub(super) async fn receive_line(
 }
 
 async fn in_time<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(SILENT_MAX, work).await?
+    tokio::time::timeout(SILENCE_MAX, work).await?
 }

@@ -1,13 +1,10 @@
 //! Connects consensus with gRPC. Neither crate knows the other.
 
-use std::{fmt, net::SocketAddr, time::Duration};
+use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
+use zot_admin::Administration;
 use bytes::Bytes;
-use futures::{
-    FutureExt as _, StreamExt as _,
-    future::{self, BoxFuture},
-    stream::{self, BoxStream},
-};
+use futures::{StreamExt as _, stream::{self, BoxStream}};
 use parking_lot::Mutex;
 use zot_cluster::{
     AuditedChange, BackgroundActivity, ClaimKeys, ClusterCall, ClusterState, ClusterView,
@@ -20,6 +17,7 @@ use zot_rpc::{ClusterPlane, PeerError, PeerTransport, PlaneError, views_of};
 use zot_runtime::version;
 
 use super::caller_log::CallerLog;
+use crate::{NodeAdministration, StorageNode};
 
 /// Sends the messages of consensus.
 pub(super) struct GrpcConsensusTransport(PeerTransport);
@@ -57,65 +55,32 @@ pub struct ConsensusPlane {
     consensus: Consensus,
     keys: ClaimKeys,
     callers: CallerLog,
-    changes: ChangesOf,
-    activity: ActivityOf,
-    probe: StoreProbe,
+    /// Nothing if only consensus is served.
+    node: Option<(Arc<StorageNode>, NodeAdministration)>,
     /// The last changes in the audit logs of gateways, the last one first.
     audited: Mutex<Vec<AuditedChange>>,
 }
 
-/// Returns the reports of what this node changes in its stores.
-type ChangesOf = Box<dyn Fn() -> BoxStream<'static, RegistryChanges> + Send + Sync>;
 
-/// Returns what this node does in the background.
-type ActivityOf = Box<dyn Fn() -> BoxFuture<'static, BackgroundActivity> + Send + Sync>;
 
-/// Reads from the stores of this node, and returns the failures.
-type StoreProbe = Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync>;
 
 impl ConsensusPlane {
     /// Responds to callers that know one of the cluster secrets.
     pub fn new(consensus: Consensus, keys: impl Into<ClaimKeys>) -> Self {
-        let (changes, activity) = (
-            Box::new(|| stream::pending().boxed()),
-            Box::new(|| future::ready(BackgroundActivity::default()).boxed()),
-        );
         Self {
             consensus,
             keys: keys.into(),
             callers: CallerLog::default(),
-            changes,
-            activity,
-            probe: Box::new(|| future::ready(Vec::new()).boxed()),
+            node: None,
             audited: Mutex::default(),
         }
     }
 
-    /// Reports the changes in this node's stores to gateways.
-    #[must_use]
-    pub fn with_changes(
-        self,
-        changes: impl Fn() -> BoxStream<'static, RegistryChanges> + Send + Sync + 'static,
-    ) -> Self {
-        Self { changes: Box::new(changes), ..self }
-    }
 
-    /// Reports this node's background work to gateways.
-    #[must_use]
-    pub fn describing(
-        self,
-        activity: impl Fn() -> BoxFuture<'static, BackgroundActivity> + Send + Sync + 'static,
-    ) -> Self {
-        Self { activity: Box::new(activity), ..self }
-    }
 
-    /// Lets `zot cluster status` probe the stores of this node.
-    #[must_use]
-    pub fn probing(
-        self,
-        probe: impl Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync + 'static,
-    ) -> Self {
-        Self { probe: Box::new(probe), ..self }
+    /// Also serves the changes, the background work and the administration of a node.
+    pub(super) fn serving(self, node: &Arc<StorageNode>, administration: NodeAdministration) -> Self {
+        Self { node: Some((Arc::clone(node), administration)), ..self }
     }
 }
 
@@ -145,7 +110,7 @@ impl ClusterPlane for ConsensusPlane {
     }
 
     fn changes(&self) -> BoxStream<'static, RegistryChanges> {
-        (self.changes)()
+        self.node.as_ref().map_or_else(|| stream::pending().boxed(), |(node, _)| node.changes()())
     }
 
     async fn status(&self) -> Result<ClusterState, PlaneError> {
@@ -154,12 +119,22 @@ impl ClusterPlane for ConsensusPlane {
     }
 
     async fn probe_stores(&self) -> Vec<String> {
-        (self.probe)().await
+        match &self.node {
+            Some((node, _)) => Arc::clone(node).probe_stores().await,
+            None => Vec::new(),
+        }
     }
 
     async fn activity(&self) -> BackgroundActivity {
-        let changes = self.audited.lock().clone();
-        BackgroundActivity { changes, ..(self.activity)().await }
+        let activity = match &self.node {
+            Some((node, _)) => Arc::clone(node).activity().await,
+            None => BackgroundActivity::default(),
+        };
+        BackgroundActivity { changes: self.audited.lock().clone(), ..activity }
+    }
+
+    fn administration(&self) -> Option<&dyn Administration> {
+        self.node.as_ref().map(|(_, administration)| administration as _)
     }
 
     fn note_audited(&self, changes: Vec<AuditedChange>) {

@@ -20,7 +20,7 @@ mod store_proof;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
-use futures::{FutureExt as _, future::join_all};
+use futures::future::join_all;
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
 use zot_cluster::{HashKey, MemberStorage, NodeId, UsedStores};
@@ -41,7 +41,7 @@ use zot_storage::metadata_cache::MetadataCache;
 
 use self::{address::NodeEndpoint, consensus_plane::GrpcConsensusTransport, state_disk::StateDisk};
 use crate::{
-    StorageNode,
+ NodeAdministration, StorageNode,
     gates::{AuthorizedRegistry, OwnedRegistry, TracedRegistry},
     metrics,
 };
@@ -150,12 +150,8 @@ impl ClusteredNode {
         ));
         let vouched = AuthorizedRegistry::new(owned, claims.clone()).with_projects(node.projects());
         let registry: Arc<dyn Registry> = Arc::new(TracedRegistry::new(Arc::new(vouched)));
-        let (described, probed) = (Arc::clone(node), Arc::clone(node));
-        let activity = move || Arc::clone(&described).activity().boxed();
-        let agreement = ConsensusPlane::new(consensus.clone(), claims)
-            .with_changes(node.changes())
-            .probing(move || Arc::clone(&probed).probe_stores().boxed())
-            .describing(activity);
+        let administration = NodeAdministration::new(node, roles(storage, &consensus, ownership));
+        let agreement = ConsensusPlane::new(consensus.clone(), claims).serving(node, administration);
         let services =
             PlaneServices { registry: Arc::clone(&registry), cluster: Some(Arc::new(agreement)) };
         let (stop, served) = (CancellationToken::new(), CancellationToken::new());
@@ -187,19 +183,9 @@ impl ClusteredNode {
         Arc::clone(&self.registry)
     }
 
-    /// The roles of this node in scheduled jobs. With shared stores the cluster assigns them; with
-    /// a local store the node runs all jobs of its own store.
+    /// The roles of this node in scheduled jobs.
     pub fn roles(&self, ownership: &RepositoryOwnership) -> Arc<dyn ProcessRoles> {
-        match self.storage {
-            MemberStorage::Local => Arc::new(StandaloneRoles),
-            MemberStorage::Shared => {
-                let ownership = ownership.clone();
-                let owns = move |repository: &str| {
-                    repository.parse().is_ok_and(|repository| ownership.owns(&repository))
-                };
-                Arc::new(ClusterRoles::new(self.consensus.clone(), owns))
-            }
-        }
+        roles(self.storage, &self.consensus, ownership)
     }
 
     /// Waits until this process can no longer take part in the cluster and has to be restarted.
@@ -255,6 +241,25 @@ impl ClusteredNode {
         let served = self.serving.await;
         self.consensus.close(process.ending.left_for(ShutdownStep::Agreement)).await;
         served.context("serve the cluster")?.map_err(Into::into)
+    }
+}
+
+/// With shared stores the cluster assigns the roles of a node; with a local store the node runs all
+/// jobs of its own store.
+fn roles(
+    storage: MemberStorage,
+    consensus: &Consensus,
+    ownership: &RepositoryOwnership,
+) -> Arc<dyn ProcessRoles> {
+    match storage {
+        MemberStorage::Local => Arc::new(StandaloneRoles),
+        MemberStorage::Shared => {
+            let ownership = ownership.clone();
+            let owns = move |repository: &str| {
+                repository.parse().is_ok_and(|repository| ownership.owns(&repository))
+            };
+            Arc::new(ClusterRoles::new(consensus.clone(), owns))
+        }
     }
 }
 

@@ -3020,6 +3020,18 @@ pub struct JoinRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RunOperationRequest {
+    /// The operation and its caller, as JSON. The proof of the call covers these bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub content: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OperationLine {
+    /// A message of the operation, as JSON.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub content: ::prost::bytes::Bytes,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum StorageKind {
@@ -3407,6 +3419,31 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("zot.v1.ClusterService", "Join"));
             self.inner.unary(req, path, codec).await
         }
+        /// Executes an administrative operation, and streams its messages.
+        pub async fn run_operation(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RunOperationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::OperationLine>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zot.v1.ClusterService/RunOperation",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("zot.v1.ClusterService", "RunOperation"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3489,6 +3526,20 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
+        /// Server streaming response type for the RunOperation method.
+        type RunOperationStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::OperationLine, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Executes an administrative operation, and streams its messages.
+        async fn run_operation(
+            &self,
+            request: tonic::Request<super::RunOperationRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::RunOperationStream>,
+            tonic::Status,
+        >;
     }
     /// Calls that are about the cluster, not about images.
     #[derive(Debug)]
@@ -4012,6 +4063,52 @@ pub mod cluster_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zot.v1.ClusterService/RunOperation" => {
+                    #[allow(non_camel_case_types)]
+                    struct RunOperationSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::ServerStreamingService<super::RunOperationRequest>
+                    for RunOperationSvc<T> {
+                        type Response = super::OperationLine;
+                        type ResponseStream = T::RunOperationStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RunOperationRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::run_operation(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RunOperationSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

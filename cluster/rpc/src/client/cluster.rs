@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use zot_admin::{AdminCall, AdminMessage, AdminStream, SILENCE_MAX};
+use zot_runtime::telemetry::chain;
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use prost::Message as _;
 use tokio::time::timeout;
@@ -158,6 +160,24 @@ impl ClusterClient {
         self.await_response(self.client.clone().join(request)).await.map(|v1::JoinResponse {}| ())
     }
 
+    /// Starts an administrative operation on the node. If that fails, the node may still have
+    /// begun it.
+    #[boxed]
+    pub async fn run_operation(&self, call: &AdminCall) -> Result<AdminStream, PlaneError> {
+        let content = serde_json::json!(call).to_string().into();
+        let request = self.prover.request(v1::RunOperationRequest { content });
+        let mut client = self.client.clone();
+        let lines = self.await_response(client.run_operation(request)).await?;
+        let messages = stream::unfold(Some(lines), |lines| async move {
+            let mut lines = lines?;
+            let message = next_message(&mut lines).await;
+            let message = message.unwrap_or_else(|it| AdminMessage::Failed(chain(&it).to_string()));
+            let is_last = matches!(message, AdminMessage::Done {} | AdminMessage::Failed(_));
+            Some((message, (!is_last).then_some(lines)))
+        });
+        Ok(messages.boxed())
+    }
+
     async fn await_response<T>(
         &self,
         call: impl Future<Output = RpcResult<T>>,
@@ -165,4 +185,13 @@ impl ClusterClient {
         let response = timeout(DEADLINE, call).await.map_err(|_| plane_overdue(DEADLINE))?;
         response.map(Response::into_inner).map_err(|refusal| plane_error(&refusal))
     }
+}
+
+async fn next_message(
+    lines: &mut tonic::Streaming<v1::OperationLine>,
+) -> Result<AdminMessage, PlaneError> {
+    let line = timeout(SILENCE_MAX, lines.message()).await.map_err(|_| plane_overdue(SILENCE_MAX))?;
+    let line = line.map_err(|refusal| plane_error(&refusal))?;
+    let line = line.ok_or_else(|| PlaneError::Unavailable("the node is stopping".into()))?;
+    serde_json::from_slice(&line.content).map_err(|error| PlaneError::Unavailable(error.into()))
 }

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use zot_admin::{AdminCall, AdminMessage, failure};
 use futures::{
     Stream, StreamExt as _,
     stream::{self, BoxStream},
@@ -50,6 +51,7 @@ impl ServedCluster {
 impl ClusterService for ServedCluster {
     type WatchViewsStream = ResponseStream<v1::View>;
     type WatchChangesStream = ResponseStream<v1::Changes>;
+    type RunOperationStream = ResponseStream<v1::OperationLine>;
 
     async fn peer(&self, request: Request<v1::PeerMessage>) -> RpcResult<v1::PeerMessage> {
         let content = self.plane.peer(self.admitted(request)?.content).await?;
@@ -120,6 +122,26 @@ impl ClusterService for ServedCluster {
     async fn join(&self, request: Request<v1::JoinRequest>) -> RpcResult<v1::JoinResponse> {
         self.plane.join(&self.admitted(request)?.address).await?;
         Ok(Response::new(v1::JoinResponse {}))
+    }
+
+    async fn run_operation(
+        &self,
+        request: Request<v1::RunOperationRequest>,
+    ) -> RpcResult<Self::RunOperationStream> {
+        let call = serde_json::from_slice::<AdminCall>(&self.admitted(request)?.content);
+        let messages = match (call, self.plane.administration()) {
+            (Ok(call), Some(node)) if call.operation.remote().is_some() => node.execute(call),
+            (Ok(_), _) => failure("this operation runs only on the node's own host"),
+            (Err(error), _) => {
+                failure(format!("it does not know this operation ({error}): upgrade it"))
+            }
+        };
+        let line = |message: AdminMessage| {
+            let content = serde_json::json!(message).to_string().into();
+            Ok(v1::OperationLine { content })
+        };
+        let lines = messages.map(line).take_until(self.stop.clone().cancelled_owned());
+        Ok(Response::new(lines.boxed()))
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) fn choose(
         Some(wanted) => named(request, found, wanted)?,
         None => last_own(request, found)?,
     };
-    let wanted = || request.repositories.iter().map(|name| &name.0);
+    let wanted = || request.repositories.iter();
     // A registry that lost its disk has a new origin, but the same source.
     let alike = found.readable.iter().filter(|(_, other)| other.source == record.source);
     if let Some(missing) = wanted().find(|repository| !has(&record, repository)) {

@@ -7,7 +7,7 @@ use zot_backup::{
 use zot_macros::boxed;
 
 use super::BackupPlace;
-use crate::admin::{ControlProgress, ControlResponse, execute::BoxError};
+use crate::admin::{AdminProgress, AdminEvent, execute::BoxError};
 
 /// A backup in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,10 +45,10 @@ pub struct DamagedBackup {
 #[boxed]
 pub async fn list_backups(
     place: &BackupPlace,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<Vec<ListedBackup>, BoxError> {
     let found = find_backups(place.open().await?.as_ref()).await?;
-    found.unreadable.into_iter().for_each(|(_, reason)| take(ControlResponse::Remark(reason)));
+    found.unreadable.into_iter().for_each(|(_, reason)| take(AdminEvent::Remark(reason)));
     Ok(found.readable.into_iter().map(listed).collect())
 }
 
@@ -71,7 +71,7 @@ pub async fn verify_backups(
     place: &BackupPlace,
     backup: Option<&str>,
     removes: bool,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<Vec<DamagedBackup>, BoxError> {
     let files = place.open().await?;
     let FoundBackups { readable: backups, unreadable } = match backup {
@@ -88,14 +88,14 @@ pub async fn verify_backups(
     let output = parking_lot::Mutex::new(take);
     let on_progress = |response| output.lock()(response);
     let progress = |done: usize, all: usize| {
-        on_progress(ControlResponse::Progress(ControlProgress {
+        on_progress(AdminEvent::Progress(AdminProgress {
             doing: "reading backups".to_owned(),
             done: done as u64,
             all: all as u64,
         }));
     };
     let checked = CheckedBackups::read(files.as_ref(), &backups, &progress).await?;
-    on_progress(ControlResponse::Remark(format!(
+    on_progress(AdminEvent::Remark(format!(
         "read {} files with {} MB",
         checked.files,
         checked.bytes / 1_000_000

@@ -7,18 +7,18 @@ use zot_maintenance::CollectionHold;
 use zot_oci::RepositoryName;
 
 use crate::admin::{
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 
 /// The most parts that wait to be sent.
 const WAITING_MAX: usize = 64;
 
-impl ControlExecutor {
+impl NodeAdministration {
     /// Sends all [`ContentPart`]s, and then keeps garbage collection back until the caller is gone.
     pub(in crate::admin) async fn list_content(
         &self,
-        answers: &ControlResponseSender,
+        answers: &AdminResponses,
     ) -> Result<(), BoxError> {
         let stores = self.node.stores();
         let mut holds = Vec::with_capacity(stores.len());

@@ -9,20 +9,20 @@ use zot_runtime::telemetry::chain;
 use super::restore_request::RestoreRequest;
 use crate::{
     admin::{
-        execute::{BoxError, ControlExecutor},
-        response::ControlResponseSender,
+        execute::{BoxError, NodeAdministration},
+        response::AdminResponses,
     },
     project_markers::{abbreviate, closed_projects, describe_closed},
     repositories::all_repositories,
 };
 
-impl ControlExecutor {
+impl NodeAdministration {
     /// Closes the projects that the stores know and that were not `restored`. Returns their names.
     pub(super) async fn close_lost_projects(
         &self,
         restored: &RestoredProjects,
         request: &RestoreRequest,
-        answers: &ControlResponseSender,
+        answers: &AdminResponses,
     ) -> Result<BTreeSet<String>, BoxError> {
         let Some(markers) = self.node.project_markers() else { return Ok(BTreeSet::new()) };
         if !request.is_dry_run
@@ -51,7 +51,7 @@ impl ControlExecutor {
     pub(super) async fn report_closed_projects(
         &self,
         closed: &BTreeSet<String>,
-        answers: &ControlResponseSender,
+        answers: &AdminResponses,
     ) -> Result<(), BoxError> {
         if closed.is_empty() {
             return Ok(());

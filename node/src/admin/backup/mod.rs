@@ -13,7 +13,7 @@ mod lost_projects;
 mod origin;
 mod place;
 mod restore;
-mod restore_request;
+
 mod spool;
 
 use std::{
@@ -30,17 +30,17 @@ use zot_oci::RepositoryName;
 use zot_ports::{backups::BackupFiles, blobs::BlobStore};
 
 use super::{
-    ControlError, ControlProgress, ControlRequest, ControlResponse, client::send_request_during,
+    ControlError, AdminProgress, AdminOperation, AdminEvent, client::send_request_during,
     execute::BoxError,
 };
 use crate::{gates::route_of, stores};
 use spool::ContentSpool;
 
 pub use inspect::{DamagedBackup, ListedBackup, list_backups, verify_backups};
-pub use origin::RegistryOrigin;
+pub use origin::registry_origin;
 pub use place::BackupPlace;
 pub use restore::RestoredRepository;
-pub use restore_request::RestoreRequest;
+
 
 /// The result of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,9 +68,9 @@ pub async fn back_up(
     config: &Config,
     place: &BackupPlace,
     keep: Option<NonZeroUsize>,
-    take: &mut (dyn FnMut(ControlResponse) + Send),
+    take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<FinishedBackup, ControlError> {
-    let RegistryOrigin { source, origin } = RegistryOrigin::of(config).await.map_err(failed)?;
+    let RegistryOrigin { source, origin } = registry_origin(config).await.map_err(failed)?;
     let files = place.open_to_write(config).await.map_err(ControlError::Failed)?;
     let writer =
         BackupWriter::begin(Arc::clone(&files), source, origin.clone()).await.map_err(failed)?;
@@ -79,21 +79,21 @@ pub async fn back_up(
     let on_progress = |response| output.lock()(response);
     let copying = async {
         listed.await?;
-        copy(config, writer, &spool, &|progress| on_progress(ControlResponse::Progress(progress)))
+        copy(config, writer, &spool, &|progress| on_progress(AdminEvent::Progress(progress)))
             .await
     };
     let mut gather = |response| match response {
-        ControlResponse::Item(part) => {
-            spool.take(&part, &|progress| on_progress(ControlResponse::Progress(progress)))
+        AdminEvent::Item(part) => {
+            spool.take(&part, &|progress| on_progress(AdminEvent::Progress(progress)))
         }
         other => on_progress(other),
     };
     let mut finished =
-        send_request_during(config, &ControlRequest::ListContent, &mut gather, copying)
+        send_request_during(config, &AdminOperation::ListContent, &mut gather, copying)
             .await
             .and_then(|copied| copied.map_err(failed));
     if let (Some(keep), Ok(finished)) = (keep, &mut finished) {
-        let remark = |text: String| on_progress(ControlResponse::Remark(text));
+        let remark = |text: String| on_progress(AdminEvent::Remark(text));
         finished.removed =
             expire(files.as_ref(), &origin, keep, finished, &remark).await.map_err(failed)?;
     }
@@ -111,7 +111,7 @@ async fn copy(
     config: &Config,
     writer: BackupWriter,
     spool: &ContentSpool,
-    on_progress: &(dyn Fn(ControlProgress) + Send + Sync),
+    on_progress: &(dyn Fn(AdminProgress) + Send + Sync),
 ) -> Result<FinishedBackup, BoxError> {
     let mut blobs: BTreeMap<String, Arc<dyn BlobStore>> = BTreeMap::new();
     for (_, store) in config.storage.stores() {
@@ -125,7 +125,7 @@ async fn copy(
     };
     let missing = writer.check_room(spool.parts()?).await?;
     let progress = |done: usize, all: usize| {
-        on_progress(ControlProgress {
+        on_progress(AdminProgress {
             doing: "copying content".to_owned(),
             done: done as u64,
             all: all as u64,

@@ -21,19 +21,10 @@ const ORIGIN_DIGITS: usize = 12;
 /// Backups with their names, the oldest first.
 type Backups = Vec<(BackupName, BackupRecord)>;
 
-/// A registry, as its backups record it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RegistryOrigin {
-    /// The locations of its stores, for people.
-    pub(super) source: String,
-    /// Distinguishes it from other registries, including copies of it.
-    pub(super) origin: String,
-}
 
-impl RegistryOrigin {
     /// Identifies the registry of a configuration by its default store, so that adding `subPaths`
     /// changes nothing.
-    pub async fn of(config: &Config) -> Result<Self, BoxError> {
+    pub async fn registry_origin(config: &Config) -> Result<RegistryOrigin, BoxError> {
         let store = &config.storage.default;
         let mut facts = Vec::new();
         if let Some(driver) = &store.storage_driver {
@@ -61,9 +52,8 @@ impl RegistryOrigin {
         let mut origin = Digest::sha256(facts.join("\n").as_bytes()).hex();
         origin.truncate(ORIGIN_DIGITS);
         let places: Vec<_> = config.storage.stores().map(|(_, store)| store.place()).collect();
-        Ok(Self { source: places.join(", "), origin })
+        Ok(RegistryOrigin { source: places.join(", "), origin })
     }
-}
 
 /// Returns the sorted `host:port` of the services that a section of a configuration names.
 pub(super) fn addresses(config: &Config, section: &KeyPath) -> Vec<String> {

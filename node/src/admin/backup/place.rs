@@ -30,7 +30,8 @@ impl BackupPlace {
         std::path::absolute(path).map(Self)
     }
 
-    pub(super) fn path(&self) -> &Path {
+    /// Its absolute path.
+    pub fn path(&self) -> &Path {
         &self.0
     }
 

@@ -21,9 +21,9 @@ use super::{
     restore_request::RestoreRequest,
 };
 use crate::admin::{
-    ControlProgress,
-    execute::{BoxError, ControlExecutor},
-    response::ControlResponseSender,
+    AdminProgress,
+    execute::{BoxError, NodeAdministration},
+    response::AdminResponses,
 };
 
 /// Repositories restored at a time.
@@ -54,30 +54,12 @@ pub struct RestoredRepository {
     pub repaired: usize,
 }
 
-impl RestoreRequest {
-    /// Names the place of the backups.
-    pub fn new(place: &BackupPlace) -> Self {
-        let directory = place.path().to_owned();
-        Self {
-            directory,
-            backup: None,
-            repositories: Vec::new(),
-            replaces_tags: false,
-            is_dry_run: false,
-            registry: None,
-        }
-    }
 
-    fn options(&self) -> RestoreOptions {
-        RestoreOptions { replaces_tags: self.replaces_tags, is_dry_run: self.is_dry_run }
-    }
-}
-
-impl ControlExecutor {
+impl NodeAdministration {
     pub(in crate::admin) async fn restore(
         &self,
         request: &RestoreRequest,
-        answers: &ControlResponseSender,
+        answers: &AdminResponses,
     ) -> Result<(), BoxError> {
         let place = BackupPlace::new(&request.directory)?;
         let files = place.open().await.map_err(|error| self.unreadable(error))?;
@@ -92,7 +74,9 @@ impl ControlExecutor {
         let closed = self.close_lost_projects(&projects, request, answers).await?;
         let all = backup.repositories.len();
         let restoring = stream::iter(backup.repositories.clone()).map(|repository| {
-            let (executor, files, options) = (self.clone(), Arc::clone(&files), request.options());
+            let executor = self.clone();
+let files = Arc::clone(&files);
+let options = options(request);
             let replaced = projects.replaced_project_of(repository.name.as_str());
             let replaced = replaced.filter(|_| request.repositories.is_empty()).map(str::to_owned);
             async move { executor.restore_one(&files, &repository, options, replaced).await }
@@ -101,7 +85,7 @@ impl ControlExecutor {
         let mut restoring =
             std::pin::pin!(restoring.buffer_unordered(REPOSITORIES_AT_A_TIME).enumerate());
         while let Some((done, restored)) = restoring.next().await {
-            answers.progress(ControlProgress {
+            answers.progress(AdminProgress {
                 doing: "restoring repositories".to_owned(),
                 done: done as u64 + 1,
                 all: all as u64,
@@ -112,7 +96,7 @@ impl ControlExecutor {
             self.node.stores().first().filter(|_| request.repositories.is_empty())
         {
             let users =
-                restore_users(&default.engine, files.as_ref(), &backup, request.options()).await?;
+                restore_users(&default.engine, files.as_ref(), &backup, options(request)).await?;
             let noun = if users == 1 { "user" } else { "users" };
             answers.remark(format!("{changes} {users} {noun} of the backup {name}")).await?;
         }
@@ -125,7 +109,7 @@ impl ControlExecutor {
         files: &dyn BackupFiles,
         backup: &BackupRecord,
         request: &RestoreRequest,
-        answers: &ControlResponseSender,
+        answers: &AdminResponses,
     ) -> Result<RestoredProjects, BoxError> {
         let rows = read_projects(files, backup).await?;
         let Some(default) = self.node.stores().first().filter(|_| !rows.is_empty()) else {
@@ -257,4 +241,8 @@ fn failed(repository: &BackedUpRepository, reason: &dyn std::fmt::Display) -> Re
         failures: vec![(repository.record.digest, reason.to_string())],
         ..RestoredContent::default()
     }
+}
+
+fn options(request: &RestoreRequest) -> RestoreOptions {
+    RestoreOptions { replaces_tags: request.replaces_tags, is_dry_run: request.is_dry_run }
 }

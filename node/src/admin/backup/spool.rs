@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use zot_backup::ContentPart;
 use zot_storage::{Error, Result};
 
-use crate::admin::{ControlProgress, execute::BoxError};
+use crate::admin::{AdminProgress, execute::BoxError};
 
 /// Progress is reported after so many parts.
 const PROGRESS_EVERY: u64 = 500;
@@ -41,7 +41,7 @@ impl ContentSpool {
     }
 
     /// Adds a part.
-    pub(super) fn take(&self, part: &Value, on_progress: &dyn Fn(ControlProgress)) {
+    pub(super) fn take(&self, part: &Value, on_progress: &dyn Fn(AdminProgress)) {
         let mut spooling = self.0.lock();
         spooling.parts += 1;
         let written = spooling.write(part);
@@ -54,7 +54,7 @@ impl ContentSpool {
         let parts = spooling.parts;
         drop(spooling);
         if parts.is_multiple_of(PROGRESS_EVERY) {
-            on_progress(ControlProgress {
+            on_progress(AdminProgress {
                 doing: "listing content".to_owned(),
                 done: parts,
                 all: 0,

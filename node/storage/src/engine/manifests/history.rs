@@ -13,7 +13,7 @@ use zot_timing::milliseconds;
 
 use super::writer::ManifestWriter;
 use crate::{
-    content::ContentStore,
+ RETENTION, content::ContentStore,
     tables::{
         RetentionTable, TagHistoryTable,
         rows::{ManifestRow, PastTagRow, RetentionRow, TagRow},
@@ -34,7 +34,7 @@ impl TagHistory {
     /// Notes that a user restores tags that retention had removed. Returns the time until which it
     /// leaves the repository alone, in milliseconds since the Unix epoch.
     #[boxed]
-    pub async fn note_restored(&self, name: &RepositoryName) -> crate::Result<u64> {
+    pub(super) async fn note_restored(&self, name: &RepositoryName) -> crate::Result<u64> {
         let restored_unix_ms = self.content.wall.unix_ms();
         let restored = |known: Option<RetentionRow>| {
             Some(RetentionRow {
@@ -98,7 +98,42 @@ impl TagHistory {
         self.restore_manifest(cx, repository, digest, vec![tag.clone().into()]).await
     }
 
-    /// Does the same with several tags at once.
+    /// Does the same with the last earlier value of the tag, unless `digest` names another manifest.
+    /// Returns the manifest, and the end of the retention hold if that began; nothing if the tag has
+    /// no earlier value.
+    #[boxed]
+    pub async fn restore_earlier(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        tag: &Tag,
+        digest: Option<Digest>,
+    ) -> Result<Option<(Digest, Option<u64>)>> {
+        let last = self.content.tag_history(repository, tag).await?.pop();
+        let earlier = last.as_ref().map(|last| last.tag.target()).transpose()?;
+        let Some(digest) = digest.or(earlier) else { return Ok(None) };
+        let held_until_unix_ms = match &last {
+            Some(last) => self.hold_retention(repository, last).await?,
+            None => None,
+        };
+        self.restore_tag(cx, repository, tag, &digest).await?;
+        Ok(Some((digest, held_until_unix_ms)))
+    }
+
+    /// Begins a retention hold if retention had removed a tag, because its next run would do so
+    /// again. Returns the end of the hold.
+    pub(super) async fn hold_retention(
+        &self,
+        repository: &RepositoryName,
+        past: &PastTagRow,
+    ) -> crate::Result<Option<u64>> {
+        if !past.was_deleted || past.replaced_by != RETENTION {
+            return Ok(None);
+        }
+        self.note_restored(repository).await.map(Some)
+    }
+
+    /// Points several tags to a manifest at once.
     pub(crate) async fn restore_manifest(
         &self,
         cx: &CallContext,

@@ -8,7 +8,6 @@ use zot_ports::metadata::Stored;
 
 use super::history::TagHistory;
 use crate::{
-    RETENTION,
     tables::{
         SchemaTable, TagHistoryTable,
         rows::{ImageOrigin, TagRow, is_push_time_exact},
@@ -51,9 +50,8 @@ impl TagHistory {
             original = Some(self.original_push(&past.row.tag).await?);
         }
         let mut pushes = self.restoring_pushes(repository, digest, vec![tag]).await?.into_iter();
-        if is_undo && past.row.replaced_by == RETENTION {
-            // Otherwise its next run would remove the tag again.
-            self.note_restored(repository).await?;
+        if is_undo {
+            self.hold_retention(repository, &past.row).await?;
         }
         let own = pushes.next_back();
         // Only the last push completes the operation.

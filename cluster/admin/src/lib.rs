@@ -1,0 +1,36 @@
+//! The administrative operations of a registry. Each is declared once, and implemented once by a
+//! node or a gateway. The control socket, a command on a stopped registry, the internal plane and
+//! the management API only carry an [`AdminOperation`] one way and [`AdminMessage`]s the other.
+//!
+//! | file | has |
+//! |---|---|
+//! | `operations.rs` | the table of operations; start here |
+//! | `declare.rs` | the macro behind the table, and the meaning of its columns |
+//! | `records/` | the parameters and results |
+//! | `service.rs` | [`Administration`], which executes operations |
+//! | `responses.rs` | the messages of a running operation |
+//! | `merge.rs` | combines the results of several nodes |
+//! | `schema.rs` | JSON Schemas of records, for the OpenAPI description |
+
+#[macro_use]
+mod schema;
+#[macro_use]
+mod declare;
+mod merge;
+mod operations;
+mod records;
+mod responses;
+mod service;
+#[cfg(test)]
+mod tests;
+
+pub use declare::{AdminPermission, AdminRoute, OperationTarget};
+pub use merge::ResultMerger;
+pub use operations::{ADMIN_ROUTES, AdminOperation};
+pub use records::*;
+pub use responses::{
+    AdminEvent, AdminMessage, AdminProgress, AdminResponses, AdminStream, HEARTBEAT_EVERY,
+    SILENCE_MAX, failure, start_operation,
+};
+pub use schema::JsonSchema;
+pub use service::{AdminCall, Administration};
