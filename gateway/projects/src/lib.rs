@@ -4,7 +4,7 @@
 //! All writes take one path. `plan/` compares the wanted records with a snapshot, checks the
 //! caller's permissions and the file's limits, and describes the difference for the audit log,
 //! without I/O. `service/` commits the plan on the condition that the snapshot is still the newest,
-//! and plans again if it is not. `api/` maps HTTP requests to the service.
+//! and plans again if it is not. `api/` is the axum router whose handlers call the service.
 //!
 //! The table in `api/operations.rs` defines both the routes and the OpenAPI description.
 

@@ -3,6 +3,7 @@
 use axum::{http::Method, response::Response};
 
 use super::{
+    api,
     auth::{api_keys, callback, login, logout, sessions, token},
     context::HandlerContext,
     disabled_changes,
@@ -14,7 +15,7 @@ use super::{
         outage::{self, PulledContent},
         referrers, sites, tags, uploads,
     },
-    pages, projects,
+    pages,
     request::body::RequestBody,
     response::cors,
     route::Route,
@@ -156,8 +157,8 @@ async fn handle_other_routes(
         (Route::Callback { provider }, &Method::GET) => callback::end(call, provider).await,
         (Route::Logout, &Method::POST) => logout::end(call).await?,
 
-        (Route::Api(api), method) if method != Method::OPTIONS => {
-            projects::serve(call, api, body).await?
+        (Route::Api(endpoint), method) if method != Method::OPTIONS => {
+            api::serve(call, endpoint, body).await?
         }
         (Route::Extension(extension), method) if method != Method::OPTIONS => {
             search::handle(call, *extension, body).await?

@@ -1,6 +1,7 @@
 //! Serves the OCI distribution API over any registry, and writes the access log and the audit log.
 
 mod access;
+mod api;
 mod auth;
 mod clean_path;
 mod context;
@@ -17,7 +18,7 @@ mod notifications;
 mod oci;
 mod outages;
 mod pages;
-mod projects;
+mod personal_namespaces;
 mod request;
 mod request_logger;
 mod respond;
@@ -61,6 +62,7 @@ use self::{
     context::HandlerContext,
     error::HttpRefusal,
     metrics::RequestMeter,
+    personal_namespaces::PersonalNamespaces,
     request::{
         body::RequestBody, described::described, early::EarlyRequests, id::RequestIds, namespace,
     },
@@ -80,7 +82,7 @@ pub use self::{
 
 /// Whether a path is one that the gateway serves, whatever the configuration says.
 pub(crate) fn is_endpoint(path: &str) -> bool {
-    Route::parse(path).is_ok()
+    api::route(path).is_some() || Route::parse(path).is_ok()
 }
 
 /// Serves requests from a registry, once that is open.
@@ -91,7 +93,7 @@ pub struct Gateway {
     outages: outages::DatabaseOutages,
     pub(crate) notifications: notifications::RequestNotifications,
     upstream_access: UpstreamAccessCache,
-    namespaces: projects::PersonalNamespaces,
+    namespaces: PersonalNamespaces,
     options: ArcSwap<GatewayOptions>,
     health: Health,
     records: Arc<RequestRecords>,
@@ -111,7 +113,7 @@ impl Gateway {
             outages: outages::DatabaseOutages::default(),
             notifications: notifications::RequestNotifications::default(),
             upstream_access: UpstreamAccessCache::new(),
-            namespaces: projects::PersonalNamespaces::new(),
+            namespaces: PersonalNamespaces::new(),
             options: ArcSwap::from_pointee(options),
             health,
             records: Arc::new(RequestRecords { logs, meter }),

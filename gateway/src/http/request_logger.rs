@@ -17,7 +17,6 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use zot_contract::{BoxError, CallSubject, RequestId, TraceParent};
 use zot_oci::RepositoryName;
-use zot_project_service::api::is_dry_run;
 use zot_runtime::telemetry::{AccessLine, AccessLog, AuditLine, AuditLog, RequestLatency, chain};
 use zot_traces::RequestSpan;
 
@@ -61,8 +60,8 @@ pub(super) struct RequestLogger {
     /// The endpoint, if the path has one.
     endpoint: &'static str,
     repository: Option<RepositoryName>,
-    /// Whether it only asks what a change would do.
-    is_dry_run: bool,
+    /// Whether it counts as a read whatever its method, like a dry run.
+    changes_nothing: bool,
     /// The time until the request got to the registry, if it did.
     passed: Option<Duration>,
     /// The time until the response began.
@@ -94,7 +93,7 @@ impl RequestLogger {
             body_bytes: 0,
             endpoint: "unknown",
             repository: None,
-            is_dry_run: false,
+            changes_nothing: false,
             passed: None,
             answered: Duration::ZERO,
             waited: BodyWaitTime::default(),
@@ -109,7 +108,8 @@ impl RequestLogger {
         self.repository = route.repository().cloned();
         if let Route::Api(api) = route {
             let query = self.head.uri.query().unwrap_or_default();
-            self.is_dry_run = is_dry_run(self.head.method.as_str(), api, query);
+            let operation = api.operation(&self.head.method);
+            self.changes_nothing = operation.is_some_and(|it| it.changes_nothing(query));
         }
     }
 
@@ -236,7 +236,7 @@ impl Drop for RequestLogger {
             self.write_access(&self.request.to_string());
         }
         let method = audited_method(self.endpoint, &self.head.method);
-        let method = if self.is_dry_run { &Method::GET } else { method };
+        let method = if self.changes_nothing { &Method::GET } else { method };
         if logs.audit.is_some() && is_audited(method, self.status, self.denied) {
             self.write_audit(&self.request.to_string());
         }

@@ -3,7 +3,7 @@
 use axum::http::{Method, request::Parts};
 
 use super::{
-    Gateway, home,
+    Gateway, api, home,
     route::{ExtensionEndpoint, PageRoute, Route, RouteError},
 };
 
@@ -30,7 +30,7 @@ impl Gateway {
             None => match self.opened.get().and_then(|opened| opened.signatures.as_ref()?.at(path))
             {
                 Some(tool) => Ok(Route::TrustedKeys(tool)),
-                None => Route::parse(path),
+                None => api::route(path).map_or_else(|| Route::parse(path), Ok),
             },
         }
     }
@@ -51,7 +51,7 @@ impl Gateway {
                 // podman looks for images at `/v1/search` first, and takes whatever comes with a
                 // 200 for the result.
                 let is_api = path.starts_with("/v1/") || path.starts_with("/v2");
-                let is_file = !is_other && !is_api && is_unknown;
+                let is_file = !is_other && !is_api && is_unknown && api::route(path).is_none();
                 is_file.then(|| PageRoute::File(path.to_owned()))
             }
             None => PageRoute::at(path),

@@ -17,7 +17,7 @@ const KEPT_APART: &[(&str, &[&str])] = &[
     ("openraft", &["zot-consensus"]),
     ("redis", &["zot-redis"]),
     ("tokio-postgres", &["zot-postgresql"]),
-    ("axum", &["zot-gateway"]),
+    ("axum", &["zot-gateway", "zot-project-service"]),
     (
         "clap",
         &["zot", "zot-gateway", "zot-node", "zot-process", "zot-project-commands", "zot-tests"],

@@ -1,64 +1,93 @@
-//! Checks the query, the precondition and the body of a request against its operation.
+//! The layer that checks the query, the body and the precondition of a request against its
+//! operation, and the extractors that hand them to the handler.
+//!
+//! The checks are not in the extractors, because input that a handler does not ask for must be
+//! refused too.
 
-use std::{fmt::Display, str::FromStr};
-
-use percent_encoding::percent_decode_str;
+use axum::{
+    body::{Body, to_bytes},
+    extract::{FromRequestParts, Request, State},
+    http::{HeaderMap, header, request::Parts},
+    middleware::Next,
+    response::Response,
+};
 use serde_json::{Value, json};
+use zot_contract::RegistryError;
 
 use super::{
-    ApiRequest,
-    operations::{ApiOperation, RevisionUse},
+    operation::{ApiOperation, RevisionUse},
+    query::ApiQuery,
 };
 use crate::{
     error::ProjectError,
     json_merge::{JsonKeys, keys_of},
 };
 
-/// The arguments of an operation.
-pub(super) struct OperationInput<'a> {
-    /// The first name in the path: a project, a role or a sink.
-    pub(super) first: &'a str,
-    /// The second name in the path: a robot or a webhook.
-    pub(super) second: &'a str,
-    /// The revision in `If-Match`.
-    pub(super) revision: Option<u64>,
-    /// An empty object if the request has no body.
-    pub(super) body: Value,
-    query: Vec<(String, String)>,
+/// Extracts the body, which is a JSON object and may have secrets. It is empty if the request has
+/// none.
+#[derive(Clone)]
+pub struct JsonBody(pub Value);
+
+/// Extracts the revision in `If-Match`. Without one, the request is for any revision.
+#[derive(Debug, Clone, Copy)]
+pub struct IfMatch(pub Option<u64>);
+
+pub(super) async fn parse_input(
+    State(operation): State<ApiOperation>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ProjectError> {
+    let (mut head, body) = request.into_parts();
+    // The gateway has read the body, and applied the operation's limit.
+    let body = to_bytes(body, usize::MAX).await.map_err(RegistryError::internal)?;
+    let query = ApiQuery::parse(head.uri.query().unwrap_or_default(), operation.query)?;
+    let body = JsonBody::parse(&body, operation.request)?;
+    let revision = IfMatch::parse(&head.headers, operation.revision)?;
+    head.extensions.insert(query);
+    head.extensions.insert(body);
+    head.extensions.insert(revision);
+    Ok(next.run(Request::from_parts(head, Body::empty())).await)
 }
 
-impl<'a> OperationInput<'a> {
-    pub(super) fn parse(
-        operation: &ApiOperation,
-        request: &ApiRequest<'a>,
-    ) -> Result<Self, ProjectError> {
-        Ok(Self {
-            first: request.route.name(0),
-            second: request.route.name(1),
-            query: query(operation, request.query)?,
-            body: body(operation, request.body)?,
-            revision: revision(operation, request.if_match)?,
-        })
-    }
+macro_rules! extractors {
+    ($($input:ty),*) => {$(
+        impl FromRequestParts<()> for $input {
+            type Rejection = ProjectError;
 
-    pub(super) fn text(&self, name: &str) -> Option<&str> {
-        self.query.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
-    }
+            async fn from_request_parts(head: &mut Parts, _: &()) -> Result<Self, ProjectError> {
+                head.extensions.remove::<Self>().ok_or_else(extracted_twice)
+            }
+        }
+    )*};
+}
 
-    pub(super) fn parsed<T: FromStr<Err: Display>>(
-        &self,
-        name: &str,
-    ) -> Result<Option<T>, ProjectError> {
-        let invalid = |error: T::Err| ProjectError::Invalid(format!("parameter `{name}`: {error}"));
-        self.text(name).map(str::parse).transpose().map_err(invalid)
-    }
+extractors!(ApiQuery, JsonBody, IfMatch);
 
-    pub(super) fn flag(&self, name: &str) -> Result<bool, ProjectError> {
-        Ok(self.parsed(name)?.unwrap_or(false))
+fn extracted_twice() -> ProjectError {
+    RegistryError::internal("a handler extracts the same input twice").into()
+}
+
+impl JsonBody {
+    fn parse(body: &[u8], schema: &str) -> Result<Self, ProjectError> {
+        let invalid =
+            |reason: String| ProjectError::Invalid(format!("the request's body {reason}"));
+        let value: Value = match body {
+            [] if schema.is_empty() || schema.ends_with('?') => json!({}),
+            [] => return Err(invalid("is missing: send a JSON object".to_owned())),
+            _ => serde_json::from_slice(body)
+                .map_err(|error| invalid(format!("is no JSON: {error}")))?,
+        };
+        match value.as_object() {
+            None => Err(invalid("must be a JSON object".to_owned())),
+            Some(keys) if schema.is_empty() && !keys.is_empty() => {
+                Err(invalid("must be empty for this operation".to_owned()))
+            }
+            Some(_) => Ok(Self(value)),
+        }
     }
 
     pub(super) fn keys(&self) -> Result<&JsonKeys, ProjectError> {
-        keys_of(&self.body)
+        keys_of(&self.0)
     }
 
     /// The value of the only key that the body may have.
@@ -67,63 +96,26 @@ impl<'a> OperationInput<'a> {
             Some(other) => {
                 Err(ProjectError::Invalid(format!("{other}: unknown key, expected `{key}`")))
             }
-            None => Ok(self.body.get(key)),
+            None => Ok(self.0.get(key)),
         }
     }
 }
 
-/// A `+` stays a `+`, because the names of robots have it.
-pub(super) fn query(
-    operation: &ApiOperation,
-    query: &str,
-) -> Result<Vec<(String, String)>, ProjectError> {
-    let mut found: Vec<(String, String)> = Vec::new();
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, "true"));
-        let invalid = |reason: &str| ProjectError::Invalid(format!("parameter `{name}` {reason}"));
-        if !operation.query.contains(&name) {
-            return Err(invalid(&match operation.query {
-                [] => "is unknown: this operation has none".to_owned(),
-                known => format!("is unknown: this operation has {}", known.join(", ")),
-            }));
-        }
-        if found.iter().any(|(other, _)| other == name) {
-            return Err(invalid("is given more than once"));
-        }
-        let value = percent_decode_str(value).decode_utf8().map_err(|_| invalid("is not UTF-8"))?;
-        found.push((name.to_owned(), value.into_owned()));
-    }
-    Ok(found)
-}
-
-fn body(operation: &ApiOperation, body: &[u8]) -> Result<Value, ProjectError> {
-    let invalid = |reason: String| ProjectError::Invalid(format!("the request's body {reason}"));
-    let value = match body {
-        [] if operation.request.is_empty() || operation.request.ends_with('?') => json!({}),
-        [] => return Err(invalid("is missing: send a JSON object".to_owned())),
-        _ => {
-            serde_json::from_slice(body).map_err(|error| invalid(format!("is no JSON: {error}")))?
-        }
-    };
-    match value.as_object() {
-        None => Err(invalid("must be a JSON object".to_owned())),
-        Some(keys) if operation.request.is_empty() && !keys.is_empty() => {
-            Err(invalid("must be empty for this operation".to_owned()))
-        }
-        Some(_) => Ok(value),
-    }
-}
-
-fn revision(operation: &ApiOperation, header: Option<&str>) -> Result<Option<u64>, ProjectError> {
-    let invalid = |reason: &str| ProjectError::Invalid(format!("the header `If-Match` {reason}"));
-    match (header.map(str::trim), operation.revision_use()) {
-        (None, RevisionUse::Required) => Err(ProjectError::RevisionRequired),
-        (None | Some("*"), _) => Ok(None),
-        (Some(_), RevisionUse::Refused) => Err(invalid("does not apply to this operation")),
-        (Some(tag), _) => {
+impl IfMatch {
+    fn parse(headers: &HeaderMap, usage: RevisionUse) -> Result<Self, ProjectError> {
+        let invalid =
+            |reason: &str| ProjectError::Invalid(format!("the header `If-Match` {reason}"));
+        // A value that is not text is invalid, and not absent.
+        let tag = headers.get(header::IF_MATCH).map(|tag| tag.to_str().unwrap_or_default().trim());
+        match (tag, usage) {
+            (None, RevisionUse::Required) => Err(ProjectError::RevisionRequired),
+            (None | Some("*"), _) => Ok(Self(None)),
+            (Some(_), RevisionUse::Refused) => Err(invalid("does not apply to this operation")),
             // Proxies that compress a response make its tag weak.
-            let revision = tag.trim_start_matches("W/").trim_matches('"').parse().ok();
-            revision.map(Some).ok_or_else(|| invalid("must be the `ETag` that you read, or `*`"))
+            (Some(tag), _) => match tag.trim_start_matches("W/").trim_matches('"').parse::<u64>() {
+                Ok(revision) => Ok(Self(Some(revision))),
+                Err(_) => Err(invalid("must be the `ETag` that you read, or `*`")),
+            },
         }
     }
 }

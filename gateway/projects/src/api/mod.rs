@@ -1,70 +1,81 @@
-//! The HTTP API, without a server: the gateway authenticates a request, and passes its parts here.
+//! The management API as an axum router, without a server: the gateway authenticates a request,
+//! reads its body, and passes it here.
+//!
+//! An [`ApiSection`] pairs each [`ApiOperation`] with its handler, so the routes and the OpenAPI
+//! description cannot differ. [`project_section`] has the operations of this crate.
 
 mod handlers;
 mod input;
 mod openapi;
+mod operation;
 mod operations;
+mod query;
 mod render;
+mod reply;
 mod route;
+mod section;
 
-use serde_json::Value;
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::Request,
+    http::{StatusCode, header},
+    response::Response,
+};
+use tower::ServiceExt as _;
 use zot_macros::boxed;
 
-pub use self::route::{API_PREFIX, ApiRoute};
+pub use self::{
+    input::{IfMatch, JsonBody},
+    operation::{API_PREFIX, ApiAccess, ApiMethod, ApiOperation, RevisionUse},
+    operations::project_section,
+    query::ApiQuery,
+    route::ApiRoute,
+    section::ApiSection,
+};
+use self::{openapi::ApiDescription, route::RouteIndex};
 use crate::{error::ProjectError, service::ProjectService};
 
-/// A request to the API.
-#[derive(Clone, Copy)]
-pub struct ApiRequest<'a> {
-    /// The method.
-    pub method: &'a str,
-    /// The path.
-    pub route: &'a ApiRoute,
-    /// The query, still percent-encoded.
-    pub query: &'a str,
-    /// The header `If-Match`.
-    pub if_match: Option<&'a str>,
-    /// The body, which may have secrets.
-    pub body: &'a [u8],
+/// All operations of the API, with their description.
+pub struct ManagementApi {
+    router: Router,
+    routes: RouteIndex,
+    description: ApiDescription,
 }
 
-/// The response to a successful request.
-pub struct ApiResponse {
-    /// The status.
-    pub status: u16,
-    /// The revision of the record in the body, for the header `ETag`.
-    pub revision: Option<u64>,
-    /// The path of a record that was created.
-    pub location: Option<String>,
-    /// The body, which may have a secret.
-    pub body: Option<Value>,
-}
+impl ManagementApi {
+    /// Builds the API from a section, into which all others have been merged.
+    pub fn new(section: ApiSection) -> Self {
+        Self {
+            routes: RouteIndex::new(&section.operations),
+            description: ApiDescription::new(&section.operations, &section.components),
+            // Otherwise axum turns a handler into a service for each request.
+            router: section.router.with_state(()),
+        }
+    }
 
-/// Whether a request is a dry run or a preview, which is sent with `POST` but changes nothing.
-pub fn is_dry_run(method: &str, route: &ApiRoute, query: &str) -> bool {
-    route.operation(method).is_some_and(|operation| {
-        let parameters = input::query(operation, query).unwrap_or_default();
-        operation.id == operations::OperationId::PreviewRetention
-            || parameters.iter().any(|(name, value)| name == "dryRun" && value == "true")
-    })
-}
+    /// The route of a path that is still percent-encoded: a slash in a project's name is `%2F`.
+    pub fn route(&self, path: &str) -> Option<ApiRoute> {
+        self.routes.find(path)
+    }
 
-/// Serves a request.
-#[boxed]
-pub async fn serve(
-    service: &ProjectService,
-    request: ApiRequest<'_>,
-) -> Result<ApiResponse, ProjectError> {
-    let ApiRequest { method, route, .. } = request;
-    let missing = || ProjectError::NotFound(format!("{route} has no method {method}"));
-    let operation = route.operation(method).ok_or_else(missing)?;
-    let input = input::OperationInput::parse(operation, &request)?;
-    let body = handlers::run(service, operation.id, &input).await?;
-    let created = input.body["name"].as_str().filter(|_| operation.status == 201);
-    Ok(ApiResponse {
-        status: operation.status,
-        revision: body["info"]["revision"].as_u64(),
-        location: created.map(|name| route.location_of(name)),
-        body: (!operation.response.is_empty()).then_some(body),
-    })
+    /// Serves a request whose [route](Self::route) has its method, and whose body is within the
+    /// operation's limit. Handlers get `service`, and with it the caller, as an
+    /// `Extension<Arc<ProjectService>>`.
+    #[boxed]
+    pub async fn serve(
+        &self,
+        service: ProjectService,
+        mut request: Request,
+    ) -> Result<Response, ProjectError> {
+        request.extensions_mut().insert(Arc::new(service));
+        request.extensions_mut().insert(self.description.clone());
+        let Ok(mut response) = self.router.clone().oneshot(request).await;
+        if response.status() == StatusCode::NO_CONTENT {
+            // axum adds the header, which RFC 9110 section 8.6 forbids here.
+            response.headers_mut().remove(header::CONTENT_LENGTH);
+        }
+        reply::into_result(response)
+    }
 }

@@ -1,6 +1,7 @@
 //! The OpenAPI description. The paths come from the table of operations, the schemas of records from
 //! their parsers, and all other schemas from `schemas.json`.
 
+use axum::body::Bytes;
 use serde_json::{Value, json};
 use zot_config::{JsonForm as _, storage::RetentionPolicyConfig};
 use zot_projects::{
@@ -8,10 +9,7 @@ use zot_projects::{
     ProjectWebhook,
 };
 
-use super::{
-    operations::{ApiOperation, OPERATIONS, OperationId, RevisionUse},
-    route::API_PREFIX,
-};
+use super::operation::{API_PREFIX, ApiAccess, ApiMethod, ApiOperation, RevisionUse};
 
 /// The parts of `components` that are written by hand.
 const COMPONENTS: &str = include_str!("schemas.json");
@@ -33,24 +31,31 @@ const ERRORS: [(&str, &str); 11] = [
     ("503", "The metadata is unavailable. A change may have been stored all the same."),
 ];
 
-pub(super) fn description() -> Value {
-    let mut paths = json!({});
-    for operation in OPERATIONS {
-        paths[operation.path][operation.method.to_lowercase()] = describe(operation);
+/// The text of `openapi.json`.
+#[derive(Clone)]
+pub(crate) struct ApiDescription(pub(super) Bytes);
+
+impl ApiDescription {
+    pub(super) fn new(operations: &[ApiOperation], components: &Value) -> Self {
+        let mut paths = json!({});
+        for operation in operations {
+            paths[operation.path][operation.method.as_str().to_lowercase()] = describe(operation);
+        }
+        let description = json!({
+            "openapi": "3.1.0",
+            "info": { "title": "zot management API", "version": "1", "description": ABOUT },
+            "servers": [{ "url": API_PREFIX }],
+            "security": [{ "basic": [] }, { "bearer": [] }],
+            "paths": paths,
+            "components": components,
+        });
+        Self(Bytes::from(description.to_string()))
     }
-    json!({
-        "openapi": "3.1.0",
-        "info": { "title": "zot management API", "version": "1", "description": ABOUT },
-        "servers": [{ "url": API_PREFIX }],
-        "security": [{ "basic": [] }, { "bearer": [] }],
-        "paths": paths,
-        "components": components(),
-    })
 }
 
 fn describe(operation: &ApiOperation) -> Value {
     let in_path = operation.path_parameters().map(|name| format!("{name}Name"));
-    let precondition = match operation.revision_use() {
+    let precondition = match operation.revision {
         RevisionUse::Refused => None,
         RevisionUse::Optional => Some("ifMatch"),
         RevisionUse::Required => Some("requiredIfMatch"),
@@ -59,7 +64,8 @@ fn describe(operation: &ApiOperation) -> Value {
     let parameters = in_path.chain(others).map(|name| reference("parameters", &name));
     let mut success = json!({ "description": "Success." });
     if !operation.response.is_empty() {
-        success["content"] = content(operation.response);
+        success["content"][operation.response_type]["schema"] =
+            reference("schemas", operation.response);
     }
     if operation.response.ends_with("View") {
         success["headers"]["ETag"] = reference("headers", "ETag");
@@ -71,9 +77,9 @@ fn describe(operation: &ApiOperation) -> Value {
     responses[operation.status.to_string()] = success;
     for (status, _) in ERRORS {
         let applies = match status {
-            "409" | "413" | "415" => operation.method != "GET",
+            "409" | "413" | "415" => operation.method != ApiMethod::Get,
             "412" => precondition.is_some(),
-            "428" => operation.revision_use() == RevisionUse::Required,
+            "428" => operation.revision == RevisionUse::Required,
             _ => true,
         };
         if applies {
@@ -81,7 +87,7 @@ fn describe(operation: &ApiOperation) -> Value {
         }
     }
     let mut described = json!({
-        "operationId": format!("{:?}", operation.id),
+        "operationId": operation.id,
         "summary": operation.summary,
         "parameters": parameters.collect::<Value>(),
         "responses": responses,
@@ -92,13 +98,13 @@ fn describe(operation: &ApiOperation) -> Value {
             "content": content(operation.request.trim_end_matches('?')),
         });
     }
-    if operation.id == OperationId::GetDescription {
+    if operation.access == ApiAccess::Public {
         described["security"] = json!([]);
     }
     described
 }
 
-fn components() -> Value {
+pub(super) fn components() -> Value {
     // A test parses the text; the fallback only keeps this free of a panic.
     let mut components: Value = serde_json::from_str(COMPONENTS).unwrap_or_default();
     for (status, reason) in ERRORS {

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 use zot_projects::{ChangeAuthor, Project, ProjectChange, ProjectMember, ProjectTransaction};
 
 use super::TestRegistry;
-use crate::api::{API_PREFIX, ApiRoute, is_dry_run};
 
 const NONE: Value = Value::Null;
 const TOOL: &str = "robot+a+tool";
@@ -192,20 +191,5 @@ async fn a_typo_gets_a_hint_only_from_the_members_that_the_caller_can_list() {
     for (name, warnings) in [("Bobb", json!([hint])), ("malory", json!([])), ("zoe", json!([]))] {
         let added = registry.ok("alice", MEMBERS, json!({"user": name, "role": "guest"})).await;
         assert_eq!(added["warnings"], warnings);
-    }
-}
-
-#[test]
-fn only_dry_runs_and_previews_count_as_no_change() {
-    for (path, query, expected) in [
-        ("/apply", "prune=robots&dryRun=true", true),
-        ("/apply", "dryRun", true),
-        ("/projects/a/retention/preview", "", true),
-        ("/apply", "", false),
-        ("/apply", "dryRun=false", false),
-        ("/projects", "dryRun=true", false),
-    ] {
-        let route = ApiRoute::parse(&format!("{API_PREFIX}{path}")).unwrap();
-        assert_eq!(is_dry_run("POST", &route, query), expected, "{path}?{query}");
     }
 }

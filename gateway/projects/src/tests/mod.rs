@@ -4,11 +4,17 @@ mod escalation;
 mod faults;
 mod limits;
 mod names;
+mod routes;
 mod rules;
 mod subjects;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
+use axum::{
+    body::{Body, to_bytes},
+    extract::Request,
+    response::Response,
+};
 use serde_json::{Value, json};
 use zot_auth::{CredentialKind, CredentialRights, Identity};
 use zot_config::Config;
@@ -17,8 +23,10 @@ use zot_projects::ProjectDirectory;
 
 use crate::{
     FileSettings, NodeAccess, ProjectCaller, ProjectService,
-    api::{self, API_PREFIX, ApiRequest, ApiRoute},
+    api::{API_PREFIX, ManagementApi, project_section},
 };
+
+static API: LazyLock<ManagementApi> = LazyLock::new(|| ManagementApi::new(project_section()));
 
 struct TestRegistry {
     registry: Arc<MemoryRegistry>,
@@ -67,6 +75,20 @@ fn caller(name: &str) -> ProjectCaller {
     ProjectCaller { identity, is_admin, may_administer, request: String::new() }
 }
 
+/// A request such as `POST /projects?adopt`, for any revision.
+fn http_request(request: &str, body: &Value) -> Request {
+    let (method, target) = request.split_once(' ').unwrap();
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let head = axum::http::Request::builder().method(method).uri(format!("{API_PREFIX}{target}"));
+    head.header("if-match", "*").body(Body::from(body)).unwrap()
+}
+
+/// The body of a response; null if it has none.
+async fn json_body(response: Response) -> Value {
+    let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+    if body.is_empty() { Value::Null } else { serde_json::from_slice(&body).unwrap() }
+}
+
 impl TestRegistry {
     fn new(settings: &[(&str, Value)]) -> Self {
         Self::over(Arc::default(), settings)
@@ -79,25 +101,28 @@ impl TestRegistry {
         Self { registry, directory, file: FileSettings::of(&config) }
     }
 
-    /// Sends a request such as `POST /projects?adopt`. The body of an error is its text.
-    async fn send(&self, name: &str, request: &str, body: Value) -> (u16, Value) {
+    fn service(&self, name: &str) -> ProjectService {
         let recent = caller(name).identity.with_recent_groups();
-        let service = ProjectService {
+        ProjectService {
             directory: self.directory.clone(),
             registry: self.registry.clone(),
             contexts: Arc::new(|_: NodeAccess<'_>| CallContext::internal()),
             file: self.file.clone(),
             caller: caller(name),
             writer: recent.map(|identity| ProjectCaller { identity, ..caller(name) }),
-        };
-        let (method, target) = request.split_once(' ').unwrap();
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let route = ApiRoute::parse(&format!("{API_PREFIX}{path}")).unwrap();
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let request =
-            ApiRequest { method, route: &route, query, if_match: Some("*"), body: body.as_bytes() };
-        match api::serve(&service, request).await {
-            Ok(response) => (response.status, response.body.unwrap_or_default()),
+        }
+    }
+
+    /// Sends a request such as `POST /projects?adopt`. The body of an error is its text.
+    async fn send(&self, name: &str, request: &str, body: Value) -> (u16, Value) {
+        let request = http_request(request, &body);
+        let route = API.route(request.uri().path()).unwrap();
+        let success = route.operation(request.method()).unwrap().status;
+        match API.serve(self.service(name), request).await {
+            Ok(response) => {
+                assert_eq!(response.status().as_u16(), success, "{route}");
+                (success, json_body(response).await)
+            }
             Err(error) => (error.status(), error.to_string().into()),
         }
     }

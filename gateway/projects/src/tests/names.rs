@@ -1,13 +1,9 @@
-//! The names that a new project may take, and the paths of the API.
+//! The names that a new project may take.
 
-use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value, json};
 
 use super::{TestRegistry, config};
-use crate::{
-    FileSettings,
-    api::{API_PREFIX, ApiRoute},
-};
+use crate::FileSettings;
 
 #[test]
 fn the_file_governs_the_names_of_its_rules_and_upstreams() {
@@ -84,35 +80,4 @@ async fn a_user_creates_only_free_names() {
     registry.refuses("erin", "POST /apply", two, "maxProjectsPerUser").await;
     registry.ok("erin", "POST /projects", named("one")).await;
     registry.refuses("erin", "POST /projects", named("two"), "maxProjectsPerUser").await;
-}
-
-#[test]
-fn every_path_that_parses_is_written_back_as_the_same_route() {
-    let parts = [
-        "projects",
-        "roles",
-        "robots",
-        "secrets",
-        "a",
-        "a%2Fb",
-        "%",
-        "%0a",
-        "%ff",
-        "",
-        "{project}",
-        "ü",
-    ];
-    let (mut random, mut parsed) = (StdRng::seed_from_u64(1), 0);
-    for _ in 0..20_000 {
-        let mut path = API_PREFIX.to_owned();
-        for _ in 0..random.random_range(0..5) {
-            path = format!("{path}/{}", parts[random.random_range(0..parts.len())]);
-        }
-        if let Some(route) = ApiRoute::parse(&path) {
-            assert!(!route.allow().is_empty(), "{path}");
-            assert_eq!(ApiRoute::parse(&route.to_string()), Some(route), "{path}");
-            parsed += 1;
-        }
-    }
-    assert!(parsed > 500, "{parsed}");
 }

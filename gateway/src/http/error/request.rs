@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{Method, StatusCode, header};
 use zot_auth::{authn::LoginRejection, rate::TooManyRequests};
 use zot_contract::{BoxError, RegistryError};
 use zot_oci::{ErrorCode, InvalidDigest, MediaType, RangeError, media_types};
 
 use super::{ApiErrorCode, HttpRefusal, seconds};
 use crate::http::{
+    header::value,
     route::{Route, RouteError},
     uri::{percent::InvalidEscape, query::RepeatedParameter},
 };
@@ -62,7 +63,7 @@ impl HttpRefusal {
     pub(crate) fn method(route: &Route) -> Self {
         Self::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::Unsupported)
             .detail("allow", route.allow())
-            .header(header::ALLOW, HeaderValue::from_static(route.allow()))
+            .header(header::ALLOW, value(route.allow().to_owned()))
     }
 
     /// A malformed request.
@@ -79,7 +80,7 @@ impl HttpRefusal {
         };
         Self::new(status, ErrorCode::SizeInvalid)
             .detail("reason", reason)
-            .header(header::CONTENT_RANGE, crate::http::header::value(format!("bytes */{size}")))
+            .header(header::CONTENT_RANGE, value(format!("bytes */{size}")))
     }
 
     /// A manifest larger than the limit.

@@ -9,7 +9,10 @@ use axum::{
 };
 
 use super::render::empty;
-use crate::http::route::{ExtensionEndpoint, Route};
+use crate::http::{
+    header::value,
+    route::{ExtensionEndpoint, Route},
+};
 
 /// Headers that a page may send; zot's list, by which other tools recognise it.
 const ALLOWED_HEADERS: HeaderValue =
@@ -70,7 +73,7 @@ pub(crate) fn preflight(route: &Route) -> Option<Response> {
 pub(crate) fn plain_preflight(route: &Route) -> Response {
     let mut response = preflight(route).unwrap_or_else(|| empty(StatusCode::OK));
     *response.status_mut() = StatusCode::OK;
-    response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(route.allow()));
+    response.headers_mut().insert(header::ALLOW, value(route.allow().to_owned()));
     response
 }
 

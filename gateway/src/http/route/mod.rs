@@ -108,7 +108,8 @@ pub(crate) enum Route {
     Sessions,
     /// `/zot/auth/token`: gives a token for credentials.
     Token,
-    /// `/zot/api/v1/…`: manages projects, roles and robots.
+    /// `/zot/api/v1/…`: the management API. It has a router of its own, so [`Route::parse`] does
+    /// not know it.
     Api(ApiRoute),
     /// The metrics, at the path of the configuration. So [`Route::parse`] does not know it.
     Metrics,
@@ -154,9 +155,9 @@ pub(crate) enum RouteError {
 impl Route {
     /// Parses the path of a request's target, without its query.
     pub(crate) fn parse(path: &str) -> Result<Self, RouteError> {
-        // The name of a project may have an escaped slash.
+        // An escaped slash is no mistake there, because the name of a project may have one.
         if path.starts_with(API_PREFIX) {
-            return ApiRoute::parse(path).map(Self::Api).ok_or(RouteError::Unknown);
+            return Err(RouteError::Unknown);
         }
         let path = decode_path(path).map_err(RouteError::Escape)?;
         match path.as_ref() {
@@ -238,7 +239,7 @@ impl Route {
     }
 
     /// The methods of the endpoint, as an `Allow` header lists them (RFC 9110 section 10.2.1).
-    pub(crate) fn allow(&self) -> &'static str {
+    pub(crate) fn allow(&self) -> &str {
         match self {
             Self::Base
             | Self::Catalog

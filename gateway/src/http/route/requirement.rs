@@ -9,6 +9,7 @@ use std::fmt;
 use axum::http::Method;
 use zot_auth::authz::RepositoryAction;
 use zot_oci::{ManifestReference, RepositoryName};
+use zot_project_service::api::{ApiAccess, ApiOperation};
 
 use super::{ExtensionEndpoint, PageRoute, Route};
 
@@ -137,11 +138,7 @@ impl<'r> AccessRequirement<'r> {
                 Self::Known,
             ),
             Route::Sessions => only(matches!(verb, HttpVerb::Read | HttpVerb::Delete), Self::Known),
-            // The service decides about each operation.
-            Route::Api(api) => only(
-                api.has_method(method.as_str()),
-                if api.is_public() { Self::Nothing } else { Self::Known },
-            ),
+            Route::Api(api) => api.operation(method).map_or(Self::NoSuchMethod, Self::of_operation),
             // The search decides about each repository.
             Route::Extension(ExtensionEndpoint::Search) => {
                 only(matches!(verb, HttpVerb::Read | HttpVerb::Post), Self::Search)
@@ -165,6 +162,14 @@ impl<'r> AccessRequirement<'r> {
             Route::Live | Route::Ready | Route::Started => {
                 only(verb == HttpVerb::Read, Self::Nothing)
             }
+        }
+    }
+
+    /// The requirement of an operation of the management API.
+    fn of_operation(operation: &ApiOperation) -> Self {
+        match operation.access {
+            ApiAccess::Public => Self::Nothing,
+            ApiAccess::Login => Self::Known,
         }
     }
 
