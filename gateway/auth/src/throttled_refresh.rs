@@ -1,5 +1,7 @@
 //! Reads the newest projects before a client is refused. Otherwise a robot or a member that was
 //! added at one gateway would fail at the others until their next poll.
+//!
+//! This is a rate limit, which `SharedCalls` is not: even a client that is alone waits for the pause.
 
 use std::{sync::Arc, time::Duration};
 

@@ -5,7 +5,6 @@
 //! The HTTP layer has checked access control before a call arrives here.
 
 mod lease;
-mod sharing;
 mod state;
 
 use std::{fmt, sync::Arc};
@@ -18,16 +17,19 @@ use zot_contract::{
 };
 use zot_metrics::MeasuredCache;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
-use zot_runtime::tasks::BackgroundTasks;
-
-use self::{
-    sharing::SharedCalls,
-    state::{CachedCall, CachedResponse, ResponseCacheState},
+use zot_runtime::{
+    tasks::{BackgroundTasks, BatchCaller, SharedCalls},
+    telemetry::chain,
 };
+
+use self::state::{CachedCall, CachedResponse, ResponseCacheState};
 use crate::cluster_registry::ClusterRegistry;
 
 /// Returns the context for the gateway's own calls, with the permission to read a repository.
 pub type LeaseContext = Box<dyn Fn(&RepositoryName) -> CallContext + Send + Sync>;
+
+/// A call, and whether it is for the registry itself and whether it is a use of the image.
+type SharedCallKey = (RepositoryName, CachedCall, [bool; 2]);
 
 /// A cluster with a cache for its responses. Clones share the cache.
 #[derive(Clone)]
@@ -38,7 +40,7 @@ struct ResponseCache {
     context: LeaseContext,
     tasks: BackgroundTasks,
     state: Mutex<ResponseCacheState>,
-    calls: SharedCalls,
+    calls: SharedCalls<SharedCallKey, CachedResponse, RegistryError>,
 }
 
 impl CachingRegistry {
@@ -50,7 +52,9 @@ impl CachingRegistry {
         tasks: BackgroundTasks,
     ) -> Self {
         let state = Mutex::new(ResponseCacheState::new(bytes_max));
-        let calls = SharedCalls::default();
+        let calls = SharedCalls::new(|error: &RegistryError| {
+            error.duplicate(|cause| chain(&**cause).to_string())
+        });
         Self(Arc::new(ResponseCache { cluster, context, tasks, state, calls }))
     }
 
@@ -74,7 +78,7 @@ impl CachingRegistry {
         let shared = (key.0.clone(), key.1.clone(), [cx.is_internal, cx.is_use]);
         let call = &shared.1;
         let ask = |others| self.call_cluster(cx, repository, call, others).boxed();
-        let response = self.0.calls.run(&shared, &ask).await?;
+        let response = self.0.calls.run(&shared, BatchCaller::FirstRead, &ask).await?;
         if !response.has_warning() {
             let begun = self.0.state.lock().store(key, lease, response.clone());
             if let Some(id) = begun {

@@ -319,6 +319,33 @@ impl RegistryError {
         matches!(self, Self::Unavailable { what: "metadata", .. }) && OutOfReach::caused(self)
     }
 
+    /// Returns an error that makes other callers of the same read act like this one, if it reports
+    /// unknown content or an outage. `describe` turns the cause into text.
+    pub fn duplicate(&self, describe: fn(&BoxError) -> String) -> Option<Self> {
+        Some(match self {
+            Self::NameUnknown { repository } => {
+                Self::NameUnknown { repository: repository.clone() }
+            }
+            Self::BlobUnknown { repository, digest } => {
+                Self::BlobUnknown { repository: repository.clone(), digest: *digest }
+            }
+            Self::ManifestUnknown { repository, reference } => Self::ManifestUnknown {
+                repository: repository.clone(),
+                reference: reference.clone(),
+            },
+            Self::Unavailable { what, retry_after, source } => {
+                let reason = describe(source);
+                let source = if OutOfReach::caused(self) {
+                    OutOfReach::new(reason).into()
+                } else {
+                    reason.into()
+                };
+                Self::Unavailable { what, retry_after: *retry_after, source }
+            }
+            _ => return None,
+        })
+    }
+
     /// Creates an [`RegistryError::Internal`].
     pub fn internal(source: impl Into<BoxError>) -> Self {
         Self::Internal(source.into())
@@ -332,5 +359,19 @@ impl RegistryError {
                 reason: format!("`size` of {digest} must be {stored}, is {size}"),
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duplicate_of_an_outage_is_an_outage_and_an_internal_error_has_none() {
+        let source = OutOfReach::new("cut off").into();
+        let outage =
+            RegistryError::Unavailable { what: "metadata", retry_after: Duration::ZERO, source };
+        assert!(outage.duplicate(|cause| cause.to_string()).unwrap().is_database_outage());
+        assert!(RegistryError::internal("bug").duplicate(|cause| cause.to_string()).is_none());
     }
 }

@@ -1,4 +1,6 @@
 //! The handle through which a process knows the current projects.
+//!
+//! Refreshes take turns under a lock, because each builds on the last; `SharedCalls` would overlap them.
 
 use std::{
     fmt,

@@ -3,10 +3,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use futures::{StreamExt, stream};
-use zot_contract::{BlobPiece, GrowingFile, GrowingFileError, GrowingFileReader, OutOfReach};
+use zot_contract::{BlobPiece, GrowingFile, GrowingFileError, GrowingFileReader};
 use zot_oci::ByteRange;
 use zot_ports::{Error, Result, blobs::Opened};
-use zot_runtime::telemetry::chain;
 
 use super::segment::SegmentKey;
 
@@ -70,7 +69,7 @@ impl SharedFetch {
     pub(super) async fn follow(mut self, size: u64, range: ByteRange) -> Result<Option<Opened>> {
         match self.0.size().await {
             Ok(found) => Ok((found == size).then(|| self.pieces(range.first(), range.last() + 1))),
-            Err(GrowingFileError::Stopped(failure)) => Err(again(&failure)),
+            Err(GrowingFileError::Stopped(failure)) => Err(failure.duplicate()),
             Err(GrowingFileError::Read(_)) => Ok(None),
         }
     }
@@ -89,7 +88,7 @@ impl SharedFetch {
 
     async fn piece(&mut self, at: u64, end: u64) -> Result<BlobPiece> {
         self.0.piece(at, end).await.map_err(|error| match error {
-            GrowingFileError::Stopped(failure) => again(&failure),
+            GrowingFileError::Stopped(failure) => failure.duplicate(),
             GrowingFileError::Read(error) => Error::file("read", "a blob in the cache")(error),
         })
     }
@@ -98,20 +97,4 @@ impl SharedFetch {
 /// Whether an error comes from the cache and not from the remote store.
 pub(super) fn is_own(error: &Error) -> bool {
     matches!(error, Error::File { .. })
-}
-
-/// Copies the failure of the remote store for a request that read along.
-fn again(failure: &Arc<Error>) -> Error {
-    match &**failure {
-        Error::Damaged { what, source } => {
-            Error::damaged(what.clone(), chain(&**source).to_string())
-        }
-        Error::Unavailable { what, retry_after, source } if source.is::<OutOfReach>() => {
-            Error::out_of_reach(what, *retry_after, chain(&**source).to_string())
-        }
-        Error::Unavailable { what, retry_after, source } => {
-            Error::unavailable(what, *retry_after, chain(&**source).to_string())
-        }
-        _ => Error::remote("fetch a blob", failure.clone()),
-    }
 }

@@ -1,6 +1,6 @@
 //! Errors of the storage engine and its ports, and their translation to errors of the contract.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{error::Error as _, io, path::PathBuf, time::Duration};
 
 use zot_contract::{BoxError, OutOfReach};
 use zot_runtime::{tasks::spawn_blocking, telemetry::chain};
@@ -158,6 +158,27 @@ impl Error {
         Self::unavailable(what, retry_after, OutOfReach::new(source))
     }
 
+    /// Whether a store did not respond to this process.
+    pub fn is_out_of_reach(&self) -> bool {
+        matches!(self, Self::Unavailable { source, .. } if source.is::<OutOfReach>())
+    }
+
+    /// Returns an error that makes other callers of the same read act like this one. Anything but
+    /// damage or an unavailable store becomes an [`Error::Remote`].
+    pub fn duplicate(&self) -> Self {
+        let cause = self.source().map(|source| chain(source).to_string()).unwrap_or_default();
+        match self {
+            Self::Damaged { what, .. } => Self::damaged(what, cause),
+            Self::Unavailable { what, retry_after, .. } if self.is_out_of_reach() => {
+                Self::out_of_reach(what, *retry_after, cause)
+            }
+            Self::Unavailable { what, retry_after, .. } => {
+                Self::unavailable(what, *retry_after, cause)
+            }
+            _ => Self::remote(self.to_string(), cause),
+        }
+    }
+
     /// Whether a file could not be written because the disk has no space left, or the user no
     /// quota.
     pub fn is_full_disk(&self) -> bool {
@@ -212,5 +233,29 @@ pub async fn blocking<T: Send + 'static>(
 impl From<zot_graph::GraphError> for Error {
     fn from(error: zot_graph::GraphError) -> Self {
         Self::damaged("an image", chain(&error).to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_duplicate_keeps_the_text_and_what_callers_act_on() {
+        let errors = [
+            Error::damaged("a row", "it is too short"),
+            Error::out_of_reach("metadata", RETRY_AFTER, "cut off"),
+            Error::unavailable("metadata", RETRY_AFTER, "throttled"),
+            Error::file("read", "a file")(io::Error::other("broken")),
+            Error::MetadataClosed,
+        ];
+        let traits = |error: &Error| {
+            let is_damage = matches!(error, Error::Damaged { .. });
+            let is_unavailable = matches!(error, Error::Unavailable { .. });
+            (chain(error).to_string(), is_damage, is_unavailable, error.is_out_of_reach())
+        };
+        for error in errors {
+            assert_eq!(traits(&error.duplicate()), traits(&error));
+        }
     }
 }

@@ -9,13 +9,11 @@
 //! | `holder.rs` | the leases of this process |
 //! | `delegation.rs` | the leases that it grants to gateways |
 //! | `state.rs` | the cached rows and the leases in memory |
-//! | `reads.rs`, `coalescing.rs` | the reads of clients |
+//! | `reads.rs` | the reads of clients |
 
-mod coalescing;
 mod delegation;
 mod holder;
 mod invalidation;
-
 mod reads;
 mod state;
 mod writer;
@@ -32,16 +30,15 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 use uuid::Uuid;
-use zot_contract::{LeaseRevocation, OutOfReach};
+use zot_contract::LeaseRevocation;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_ports::metadata::{
     CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, Transaction,
 };
-use zot_runtime::tasks::spawn;
+use zot_runtime::tasks::{SharedCalls, spawn};
 
 use crate::{Error, Result, format::FormatCheck};
-use coalescing::RunningReads;
 use state::MetadataCacheState;
 
 pub(crate) use reads::CachedReads;
@@ -98,7 +95,7 @@ pub struct MetadataCache {
     state: Mutex<MetadataCacheState>,
     /// Signals that a lease was renewed, revoked or released.
     changed: watch::Sender<()>,
-    reads: RunningReads,
+    reads: SharedCalls<RowKey, Option<Row>, Error>,
     /// The losses of the database, and when this process noticed the last one, or started.
     last_loss: Mutex<(u64, Instant)>,
     /// Whether this process has seen the store in the format for leases.
@@ -116,7 +113,7 @@ impl MetadataCache {
             revoker: Mutex::default(),
             state: Mutex::new(MetadataCacheState::new(&options)),
             changed: watch::Sender::new(()),
-            reads: RunningReads::default(),
+            reads: SharedCalls::new(|error: &Error| Some(error.duplicate())),
             last_loss: Mutex::new((database.losses(), Instant::now())),
             is_fenced: AtomicBool::new(false),
             is_unreachable: AtomicBool::new(false),
@@ -143,7 +140,7 @@ impl MetadataCache {
     fn observed<T>(&self, result: Result<T>) -> Result<T> {
         match &result {
             Ok(_) => self.is_unreachable.store(false, Ordering::Relaxed),
-            Err(error) if is_out_of_reach(error) => {
+            Err(error) if error.is_out_of_reach() => {
                 self.is_unreachable.store(true, Ordering::Relaxed);
             }
             Err(_) => {}
@@ -166,10 +163,6 @@ impl MetadataCache {
 
 fn random() -> u64 {
     Uuid::new_v4().as_u64_pair().1
-}
-
-fn is_out_of_reach(error: &Error) -> bool {
-    matches!(error, Error::Unavailable { source, .. } if source.is::<OutOfReach>())
 }
 
 #[deny(clippy::missing_trait_methods)]

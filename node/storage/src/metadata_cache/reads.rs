@@ -12,9 +12,9 @@ use zot_oci::RepositoryName;
 use zot_ports::metadata::{
     CommitOutcome, MetadataStore, Row, RowCursor, RowKey, RowKind, RowRange, Transaction,
 };
-use zot_runtime::tasks::spawn;
+use zot_runtime::tasks::{BatchCaller, spawn};
 
-use super::{MetadataCache, invalidation::repository_of, is_out_of_reach};
+use super::{MetadataCache, invalidation::repository_of};
 use crate::{Error, Result};
 
 /// How long a call that allows stale rows waits for a database that was reachable until now. Other
@@ -51,7 +51,13 @@ impl CachedReads {
         if let Some(token) = miss.acquires {
             spawn(Arc::clone(cache).acquire(self.repository.clone(), token));
         }
-        let row = cache.get_coalesced(key).await?;
+        // A read may not be polled for a while, so a task makes the calls that reads share.
+        let start_task = || {
+            let cache = Arc::clone(cache);
+            let key = key.clone();
+            spawn(async move { cache.reads.call_for_batches(&key, || cache.get(&key)).await });
+        };
+        let row = cache.reads.run(key, BatchCaller::Task(&start_task), &|_| cache.get(key)).await?;
         cache.state.lock().store(cached, miss, row.as_ref());
         Ok(row)
     }
@@ -59,7 +65,7 @@ impl CachedReads {
     async fn current_or_stale(&self, key: &RowKey) -> Result<Option<Row>> {
         if !self.skips_database() {
             match timeout(REACHED_WITHIN, self.current(key)).await {
-                Ok(Err(error)) if is_out_of_reach(&error) => {}
+                Ok(Err(error)) if error.is_out_of_reach() => {}
                 Ok(result) => return result,
                 Err(_) => self.cache.is_unreachable.store(true, Ordering::Relaxed),
             }

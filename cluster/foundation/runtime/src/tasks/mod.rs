@@ -2,6 +2,7 @@
 //! stop.
 
 mod deduplicated;
+mod shared_calls;
 mod spawn;
 
 use std::any::Any;
@@ -21,6 +22,7 @@ use tracing::{Instrument, Span, info_span};
 
 use crate::telemetry::panic_text;
 pub use deduplicated::{DeduplicatedTasks, SharedTask};
+pub use shared_calls::{BatchCaller, MakeCall, SharedCalls};
 pub use spawn::{BlockingTask, spawn, spawn_blocking};
 
 /// The tasks of a process; clones share them.
