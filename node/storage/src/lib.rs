@@ -70,6 +70,7 @@ mod private_marks;
 mod pulls;
 mod quota;
 mod replication;
+mod row_lease;
 mod stores;
 pub mod tables;
 mod untagged_copies;
@@ -103,6 +104,7 @@ pub use replication::{
     ChangeCursor, InvalidChangeCursor, KnownChange, OwnSite, ReplicationLog, ReplicationQueues,
     SiteClock, StampedChange, WaitingChanges,
 };
+pub use row_lease::RowLease;
 pub use stores::SharedStores;
 pub use untagged_copies::{CopyLifetime, UntaggedCopies};
 pub use wall::WallClock;

@@ -1,18 +1,12 @@
 //! Opens an engine over stores that several processes share. Each process can serve every
 //! repository.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use uuid::Uuid;
 use zot_macros::boxed;
 use zot_ports::{
-    blobs::BlobStore,
-    drivers::Progress,
-    layouts::LayoutStore,
-    metadata::{MetadataStore, RowCondition},
+    blobs::BlobStore, drivers::Progress, layouts::LayoutStore, metadata::MetadataStore,
     sessions::UploadSessionStore,
 };
 
@@ -24,16 +18,18 @@ use crate::{
         projection::Projector,
         rebuild::{RebuildClaim, RebuildWriter, rebuild},
     },
+    row_lease::RowLease,
     tables::{SchemaTable, rows::SchemaRow},
     watched::{ChangeWatchers, WatchedMetadata},
 };
 
-/// How long a process that fills the store may write nothing before another one replaces it. It is
-/// several times the longest pause between writes, so that a living process is not replaced.
-const FILLER_SILENT_MAX: Duration = Duration::from_secs(60);
-
-/// How often to check whether another process has filled the store.
-const POLL_EVERY: Duration = Duration::from_millis(500);
+/// The lease of the process that fills the store. It may be silent for several times its longest pause
+/// between writes, so that a living process is not replaced.
+const FILLER_LEASE: RowLease = RowLease {
+    work: "reads the image layouts into the metadata store",
+    silent_max: Duration::from_secs(60),
+    poll_every: Duration::from_millis(500),
+};
 
 /// The stores that processes share.
 #[derive(Clone)]
@@ -84,47 +80,14 @@ impl SharedStores {
 
 /// Acquires the lock for filling a store; returns nothing once it is complete.
 async fn claim(metadata: &dyn MetadataStore) -> Result<Option<RebuildClaim>> {
-    let mut seen: Option<(u64, Instant)> = None;
-    loop {
-        let row = metadata.read(SchemaTable::key()).await?;
-        let expect = match &row {
-            None => RowCondition::Absent,
-            Some(row) if is_complete(row)? => return Ok(None),
-            Some(row) => match seen.filter(|(version, _)| *version == row.version) {
-                Some((version, since)) if since.elapsed() >= FILLER_SILENT_MAX => {
-                    RowCondition::Version(version)
-                }
-                Some(_) => {
-                    tokio::time::sleep(POLL_EVERY).await;
-                    continue;
-                }
-                None => {
-                    if seen.is_none() {
-                        tracing::info!(
-                            "waiting for another process, which reads the image layouts into the metadata store"
-                        );
-                    }
-                    seen = Some((row.version, Instant::now()));
-                    continue;
-                }
-            },
-        };
-        if let Some(claim) = try_claim(metadata, expect).await? {
-            return Ok(Some(claim));
+    let value = SchemaRow { filler: Uuid::new_v4().to_string(), ..SchemaRow::default() };
+    while FILLER_LEASE.acquire(metadata, SchemaTable::key(), &value, is_complete).await? {
+        let stored = metadata.read(SchemaTable::key()).await?;
+        if let Some(row) = stored.filter(|row| row.value == value) {
+            return Ok(Some(RebuildClaim { value, version: row.version }));
         }
     }
-}
-
-async fn try_claim(
-    metadata: &dyn MetadataStore,
-    expect: RowCondition,
-) -> Result<Option<RebuildClaim>> {
-    let value = SchemaRow { filler: Uuid::new_v4().to_string(), ..SchemaRow::default() };
-    if !metadata.apply([SchemaTable::key().put_if(expect, &value)]).await? {
-        return Ok(None);
-    }
-    let stored = metadata.read(SchemaTable::key()).await?.filter(|row| row.value == value);
-    Ok(stored.map(|row| RebuildClaim { value, version: row.version }))
+    Ok(None)
 }
 
 impl std::fmt::Debug for SharedStores {

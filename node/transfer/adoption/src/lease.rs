@@ -5,21 +5,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use uuid::Uuid;
 use zot_ports::{
     Error, Result,
-    metadata::{MetadataStore, RawValue, RowCondition},
+    metadata::{MetadataStore, RawValue},
 };
 use zot_runtime::telemetry::chain;
-use zot_storage::tables::AdoptionLeaseTable;
+use zot_storage::{RowLease, tables::AdoptionLeaseTable};
 
-/// How often the holder renews the lease, and after what silence another process takes it.
+const LEASE: RowLease = RowLease {
+    work: "reads Distribution's storage",
+    silent_max: Duration::from_secs(20),
+    poll_every: Duration::from_millis(250),
+};
+
+/// How often the holder renews the lease.
 const RENEW_EVERY: Duration = Duration::from_secs(3);
-const SILENT_MAX: Duration = Duration::from_secs(20);
-
-/// How often a waiting process reads the lease.
-const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Does `work` while this process holds the lease.
 pub(super) async fn with_lease<T>(
@@ -27,7 +29,7 @@ pub(super) async fn with_lease<T>(
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     let holder = RawValue(Bytes::copy_from_slice(Uuid::new_v4().as_bytes()));
-    acquire(metadata, &holder).await?;
+    LEASE.acquire(metadata, AdoptionLeaseTable::key(), &holder, |_| Ok(false)).await?;
     let done = tokio::select! {
         done = work => done,
         () = keep(metadata, &holder) => {
@@ -41,32 +43,6 @@ pub(super) async fn with_lease<T>(
         metadata.apply([row.delete()]).await.ok();
     }
     done
-}
-
-async fn acquire(metadata: &dyn MetadataStore, holder: &RawValue) -> Result<()> {
-    let mut seen: Option<(u64, Instant)> = None;
-    loop {
-        let row = metadata.read(AdoptionLeaseTable::key()).await?;
-        let is_free = match (&row, seen) {
-            (None, _) => true,
-            (Some(row), Some((version, since))) if row.version == version => {
-                since.elapsed() >= SILENT_MAX
-            }
-            (Some(row), _) => {
-                if seen.replace((row.version, Instant::now())).is_none() {
-                    tracing::info!(
-                        "waiting for another process, which reads Distribution's storage"
-                    );
-                }
-                false
-            }
-        };
-        let unchanged = RowCondition::unchanged(row.map(|row| row.version));
-        if is_free && metadata.apply([AdoptionLeaseTable::key().put_if(unchanged, holder)]).await? {
-            return Ok(());
-        }
-        sleep(POLL_EVERY).await;
-    }
 }
 
 /// Renews the lease. Returns once another process has it.
