@@ -9,7 +9,6 @@ mod help;
 mod mirror_config;
 mod pair;
 mod progress;
-mod readable;
 mod rebuild;
 mod serve;
 mod setup;
@@ -30,6 +29,7 @@ use zot_config::Config;
 use zot_macros::commit;
 use zot_process::{ConfigFindings, ReachableServices, ServerProgram, output};
 use zot_runtime::version;
+use zot_timing::readable;
 
 /// mimalloc needs less memory than the system's allocator for the many small objects of a registry.
 #[global_allocator]

@@ -1,41 +1,14 @@
-//! Sizes, numbers and times as people read them.
+//! Numbers, times, badges and messages as the web UI shows them.
 
 use std::collections::BTreeMap;
 
 use chrono::DateTime;
 use maud::{Markup, html};
 use zot_search::ArtifactKind;
+use zot_timing::readable;
 use zot_trust::ImageSignature;
 
-const MINUTE: i64 = 60;
-const HOUR: i64 = 60 * MINUTE;
-const DAY: i64 = 24 * HOUR;
-
-/// A number of bytes, as docker shows it.
-pub(crate) fn size(bytes: u64) -> String {
-    let (mut value, mut unit) = (bytes as f64, "B");
-    for larger in ["kB", "MB", "GB", "TB", "PB"] {
-        if value < 1000.0 {
-            break;
-        }
-        (value, unit) = (value / 1000.0, larger);
-    }
-    if unit == "B" || value >= 100.0 {
-        format!("{value:.0} {unit}")
-    } else {
-        format!("{value:.1} {unit}")
-    }
-}
-
-/// How long something takes.
-pub(crate) fn duration(ms: u64) -> String {
-    match ms {
-        0..1000 => format!("{ms} ms"),
-        1000..60_000 => format!("{}.{} s", ms / 1000, ms / 100 % 10),
-        60_000..3_600_000 => format!("{} min", ms / 60_000),
-        _ => format!("{} h {} min", ms / 3_600_000, ms / 60_000 % 60),
-    }
-}
+pub(crate) use zot_timing::readable::{precise_duration as duration, precise_size as size};
 
 /// A number with a space between thousands.
 pub(crate) fn number(number: u64) -> String {
@@ -59,23 +32,8 @@ pub(crate) fn ago(unix_ms: i64, now_unix_ms: i64) -> Markup {
     if unix_ms <= 0 {
         return html! { span.quiet { "unknown" } };
     }
-    let exact = DateTime::from_timestamp_millis(unix_ms)
-        .unwrap_or_default()
-        .format("%Y-%m-%d %H:%M UTC")
-        .to_string();
-    html! { time datetime=(exact.replacen(' ', "T", 1).replace(" UTC", "Z")) title=(exact) { (span((now_unix_ms - unix_ms) / 1000)) } }
-}
-
-fn span(seconds: i64) -> String {
-    let (count, unit) = match seconds {
-        ..MINUTE => return "just now".to_owned(),
-        MINUTE..HOUR => (seconds / MINUTE, "minute"),
-        HOUR..DAY => (seconds / HOUR, "hour"),
-        _ if seconds < 60 * DAY => (seconds / DAY, "day"),
-        _ if seconds < 730 * DAY => (seconds / (30 * DAY), "month"),
-        _ => (seconds / (365 * DAY), "year"),
-    };
-    format!("{count} {unit}{} ago", if count == 1 { "" } else { "s" })
+    let exact = readable::date(unix_ms.cast_unsigned());
+    html! { time datetime=(exact.replacen(' ', "T", 1).replace(" UTC", "Z")) title=(exact) { (readable::age_in_words((now_unix_ms - unix_ms) / 1000)) } }
 }
 
 /// Reads a time as logs have it; zero if it is none.
@@ -90,7 +48,7 @@ pub(crate) fn utc_ms(time: zot_projects::UtcTime) -> i64 {
 
 /// The day of a time.
 pub(crate) fn date(unix_ms: i64) -> String {
-    DateTime::from_timestamp_millis(unix_ms).unwrap_or_default().format("%Y-%m-%d").to_string()
+    readable::day(unix_ms.max(0).cast_unsigned())
 }
 
 /// The signers of an image. Only those with a trusted key or certificate have a name; one badge
@@ -143,9 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_and_numbers_are_short() {
-        let sizes = [0, 999, 1000, 12_345, 123_456_789, u64::MAX].map(size);
-        assert_eq!(sizes, ["0 B", "999 B", "1.0 kB", "12.3 kB", "123 MB", "18447 PB"]);
+    fn numbers_have_a_space_between_thousands() {
         assert_eq!(
             [7, 1234, 1_000_000].map(number),
             ["7", "1\u{202f}234", "1\u{202f}000\u{202f}000"]
@@ -157,31 +113,6 @@ mod tests {
         assert_eq!(
             message("write `<b>`, not <i>").0,
             "write <code>&lt;b&gt;</code>, not &lt;i&gt;"
-        );
-    }
-
-    #[test]
-    fn durations_have_two_or_three_digits() {
-        assert_eq!(
-            [7, 1250, 59_999, 125_000, 7_260_000].map(duration),
-            ["7 ms", "1.2 s", "59.9 s", "2 min", "2 h 1 min"]
-        );
-    }
-
-    #[test]
-    fn times_are_formatted_relative_to_now() {
-        let spans = [-5, 59, 60, 7200, 2 * DAY, 70 * DAY, 800 * DAY].map(span);
-        assert_eq!(
-            spans,
-            [
-                "just now",
-                "just now",
-                "1 minute ago",
-                "2 hours ago",
-                "2 days ago",
-                "2 months ago",
-                "2 years ago"
-            ]
         );
     }
 }

@@ -26,7 +26,7 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "zot-pages",
         "zot-cluster zot-config zot-contract zot-findings zot-oci zot-projects zot-search \
-         zot-trust",
+         zot-timing zot-trust",
     ),
     ("zot-search", "zot-contract zot-findings zot-macros zot-oci zot-runtime zot-timing zot-trust"),
     ("zot-project-commands", "zot-config zot-http-client zot-process zot-runtime"),

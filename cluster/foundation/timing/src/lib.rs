@@ -1,9 +1,10 @@
 //! Exponential backoff, jitter, small caches, and a stopwatch for leases. All of them work with
 //! paused Tokio time, and repeat exactly in a seeded simulation. `unix_time.rs` converts and formats
-//! times of the wall clock.
+//! times of the wall clock, and [`readable`] formats sizes and times for people.
 
 mod backoff;
 mod cache;
+pub mod readable;
 mod sized_cache;
 mod stopwatch;
 mod unix_time;
