@@ -24,7 +24,7 @@
 use std::time::Duration;
 
 use zot_contract::{CallContext, OperationId, RegistryError, Result};
-use zot_ports::metadata::{CommitOutcome, ConflictRetries, RowChange, RowWrite, Transaction};
+use zot_ports::metadata::{CommitOutcome, RowChange, RowWrite, Transaction, retry_for_value};
 
 use crate::{
     content::ContentStore,
@@ -72,18 +72,29 @@ impl Operations {
         OperationTable::key(&operation).create(&row)
     }
 
+    /// Repeats `attempt` until the change of a call is complete. Fails if the change is refused.
+    pub(crate) async fn complete<F: Future<Output = Result<CommitOutcome>>>(
+        &self,
+        cx: &CallContext,
+        attempt: impl Fn() -> F,
+    ) -> Result<()> {
+        retry_for_value(|| async {
+            let tried = attempt().await;
+            Ok(self.is_made(cx, tried).await?.then_some(()))
+        })
+        .await
+    }
+
     /// Whether the change of a call is complete after an attempt. If not, another attempt is due.
     /// Fails if the change is refused.
     pub(crate) async fn is_made(
         &self,
         cx: &CallContext,
-        attempts: &mut ConflictRetries,
         tried: Result<CommitOutcome>,
     ) -> Result<bool> {
         match tried {
             Ok(CommitOutcome::Committed) => Ok(true),
-            Ok(CommitOutcome::Conflict) if self.was_made(cx).await? => Ok(true),
-            Ok(CommitOutcome::Conflict) => Ok(attempts.again().await.map(|()| false)?),
+            Ok(CommitOutcome::Conflict) => Ok(self.was_made(cx).await?),
             Err(error) => self.refuse(cx, error).await.map(|()| true),
         }
     }

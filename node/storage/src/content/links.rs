@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use tokio::{sync::RwLockReadGuard, time::timeout};
 use zot_oci::{Digest, RepositoryName};
-use zot_ports::metadata::{ConflictRetries, Key, RowChange, RowCondition, Writable};
+use zot_ports::metadata::{Key, RowChange, RowCondition, Writable, retry_for_value};
 use zot_runtime::telemetry::chain;
 
 use super::ContentStore;
@@ -91,43 +91,40 @@ impl ContentStore {
         touched: fn(&T::Value) -> u64,
         renew: fn(&T::Value, u64) -> T::Value,
     ) -> Result<Option<T::Value>> {
-        let mut attempts = ConflictRetries::default();
-        loop {
-            let Some(row) = self.metadata.read(key.clone()).await? else { return Ok(None) };
-            if self.is_fresh(touched(&row)) {
-                return Ok(Some(row.value));
-            }
-            let renewal = self.metadata.apply([row.replace(&renew(&row, self.wall.unix_ms()))]);
-            let is_renewed = timeout(RENEWED_WITHIN, renewal).await;
-            match is_renewed.unwrap_or_else(|late| Err(Error::Interrupted(late.into()))) {
-                Ok(true) => return Ok(Some(row.value)),
-                Ok(false) => attempts.again().await?,
-                // A store that takes no writes takes no pushes either, and can still be read.
-                Err(error) => {
-                    tracing::debug!(?key, error = %chain(&error), "could not renew content; garbage collection may remove it soon");
-                    return Ok(Some(row.value));
+        retry_for_value(|| async {
+            let row = self.metadata.read(key.clone()).await?;
+            if let Some(row) = &row
+                && !self.is_fresh(touched(&row.value))
+            {
+                let change = row.replace(&renew(&row.value, self.wall.unix_ms()));
+                let is_renewed = timeout(RENEWED_WITHIN, self.metadata.apply([change])).await;
+                match is_renewed.unwrap_or_else(|late| Err(Error::Interrupted(late.into()))) {
+                    Ok(true) => {}
+                    Ok(false) => return Ok(None),
+                    // A store that takes no writes takes no pushes either, and can still be read.
+                    Err(error) => {
+                        tracing::debug!(?key, error = %chain(&error), "could not renew content; garbage collection may remove it soon");
+                    }
                 }
             }
-        }
+            Ok(Some(row.map(|row| row.value)))
+        })
+        .await
     }
 
     /// Whether a shared blob stays and is whole, now that a link to it is committed. If garbage
     /// collection is about to remove the blob, stops that.
     pub(crate) async fn stays(&self, digest: &Digest) -> Result<bool> {
-        let mut attempts = ConflictRetries::default();
-        loop {
+        retry_for_value(|| async {
             let blob = self.metadata.read(BlobTable::key(digest)).await?;
-            let Some(blob) = blob.filter(|blob| !blob.damaged) else { return Ok(false) };
-            if !blob.leaving
-                || self
-                    .metadata
-                    .apply([blob.replace(&BlobRow { leaving: false, ..blob.value.clone() })])
-                    .await?
-            {
-                return Ok(true);
+            let Some(blob) = blob.filter(|blob| !blob.damaged) else { return Ok(Some(false)) };
+            if !blob.leaving {
+                return Ok(Some(true));
             }
-            attempts.again().await?;
-        }
+            let staying = blob.replace(&BlobRow { leaving: false, ..blob.value.clone() });
+            Ok(self.metadata.apply([staying]).await?.then_some(true))
+        })
+        .await
     }
 
     /// Reconciles a link with the row of its shared blob, and returns it. The blob may have been

@@ -8,7 +8,7 @@ use zot_contract::{CallContext, RegistryError, Result, UploadId};
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
     blobs::{StagedBytes, in_memory},
-    metadata::{CommitOutcome, ConflictRetries, RowChange, RowCondition, RowWrite, Transaction},
+    metadata::{CommitOutcome, RowChange, RowCondition, RowWrite, Transaction, retry_for_value},
 };
 
 use super::{referenced::ReferenceCheck, upload_bytes::UploadBytes};
@@ -75,17 +75,15 @@ impl BlobWriter {
         digest: &Digest,
         from: Option<&RepositoryName>,
     ) -> Result<bool> {
-        let mut attempts = ConflictRetries::default();
-        loop {
+        retry_for_value(|| async {
             let tried = match self.try_mount(cx, repository, digest, from).await {
                 Ok(Some(outcome)) => Ok(outcome),
-                Ok(None) => return Ok(!self.operations.withdraw(cx).await?),
+                Ok(None) => return Ok(Some(!self.operations.withdraw(cx).await?)),
                 Err(error) => Err(error),
             };
-            if self.operations.is_made(cx, &mut attempts, tried).await? {
-                return Ok(true);
-            }
-        }
+            Ok(self.operations.is_made(cx, tried).await?.then_some(true))
+        })
+        .await
     }
 
     /// Tries to mount a blob. Returns nothing if it cannot be mounted.

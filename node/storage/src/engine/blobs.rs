@@ -6,7 +6,7 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
-use zot_ports::{blobs::Opened, metadata::ConflictRetries};
+use zot_ports::blobs::Opened;
 
 use super::{Engine, uploads::detached};
 use crate::{
@@ -86,13 +86,11 @@ impl Blobs for Engine {
         digest: &Digest,
     ) -> Result<()> {
         let writer = self.blob_writer();
-        let mut attempts = ConflictRetries::default();
-        loop {
-            let tried = writer.try_unlink(cx, repository, digest, &self.reference_check()).await;
-            if writer.operations.is_made(cx, &mut attempts, tried).await? {
-                break;
-            }
-        }
+        let references = self.reference_check();
+        writer
+            .operations
+            .complete(cx, || writer.try_unlink(cx, repository, digest, &references))
+            .await?;
         self.layouts.wake();
         Ok(())
     }

@@ -7,7 +7,7 @@ use uuid::Builder;
 use zot_contract::{CallContext, DeliveryOutcome, WEBHOOK_DELIVERIES_MAX, WebhookDelivery};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
-use zot_ports::metadata::{ConflictRetries, Key};
+use zot_ports::metadata::{Key, retry_for_value};
 
 use super::EventOutbox;
 use crate::{
@@ -102,24 +102,24 @@ impl EventOutbox {
         );
         let id = id.into_uuid();
         let key = EventRecordTable::key(&name);
-        let mut retries = ConflictRetries::default();
-        loop {
+        retry_for_value(|| async {
             let events = self.new_events(&CallContext::internal(), project).await?;
             let mut save = events.robot_expiring(id, robot, expires_unix_ms);
             if save.is_empty() {
-                return Ok(false);
+                return Ok(Some(false));
             }
             if self.content.metadata.exists(key.clone()).await? {
-                return Ok(true);
+                return Ok(Some(true));
             }
             let row = EventRecordRow { unix_ms: expires_unix_ms, deliveries: Vec::new() };
             save.push(key.clone().create(&row));
             if self.content.metadata.apply(save).await? {
                 self.wake();
-                return Ok(true);
+                return Ok(Some(true));
             }
-            retries.again().await?;
-        }
+            Ok(None)
+        })
+        .await
     }
 
     /// Removes the records that are 30 days old, such as those of deleted webhooks.

@@ -11,7 +11,7 @@ use zot_ports::{
         DistributionTree, REPOSITORIES, REPOSITORY_PARTS, blob_shards, data_path, digest_of_data,
         fingerprint,
     },
-    metadata::{ConflictRetries, WALKED_ROWS},
+    metadata::{WALKED_ROWS, retry_for_value},
 };
 use zot_storage::{
     Engine,
@@ -86,8 +86,7 @@ async fn unpin(
     digests: &[Digest],
     is_dry_run: bool,
 ) -> Result<u64> {
-    let mut attempts = ConflictRetries::default();
-    loop {
+    retry_for_value(|| async {
         let rows = engine
             .content
             .metadata
@@ -101,16 +100,16 @@ async fn unpin(
                 pinned.push(*digest);
             }
         }
-        let Some(first) = pinned.first().filter(|_| !is_dry_run) else {
-            return Ok(pinned.len() as u64);
-        };
-        if engine.content.metadata.apply(changes).await? {
+        if let Some(first) = pinned.first().filter(|_| !is_dry_run) {
+            if !engine.content.metadata.apply(changes).await? {
+                return Ok(None);
+            }
             // The image layout has the pins too, for a rebuild.
             engine.content.metadata.apply([projection_mark(name, first)]).await?;
-            return Ok(pinned.len() as u64);
         }
-        attempts.again().await?;
-    }
+        Ok(Some(pinned.len() as u64))
+    })
+    .await
 }
 
 /// Removes the tree, except the bytes that the store refers to. The links go first, so that

@@ -26,7 +26,7 @@ pub use key::{RowKey, RowKind, RowRange};
 pub use memory::{MemoryBackup, MemoryMetadata};
 pub use outage::OutageDetector;
 pub use range_reader::{RangeEntry, RangeReader, RowSource};
-pub use retries::{ConflictRetries, retry_conflicts};
+pub use retries::{ConflictRetries, retry_conflicts, retry_for_value};
 pub use table::{Key, Range, RawValue, RowSet, RowValue, Stored, Table, TableReader, Writable};
 
 /// The most bytes of a blob or manifest that are stored in its metadata row instead of the blob

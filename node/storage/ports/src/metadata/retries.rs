@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{Error, Result};
@@ -50,9 +51,20 @@ pub async fn retry_conflicts<F>(mut attempt: impl FnMut() -> F) -> Result<()>
 where
     F: Future<Output = Result<bool>>,
 {
+    retry_for_value(|| attempt().map_ok(|is_done| is_done.then_some(()))).await
+}
+
+/// Repeats `attempt` until it returns a value. It returns `None` after a conflict.
+pub async fn retry_for_value<T, E, F>(mut attempt: impl FnMut() -> F) -> std::result::Result<T, E>
+where
+    E: From<Error>,
+    F: Future<Output = std::result::Result<Option<T>, E>>,
+{
     let mut retries = ConflictRetries::default();
-    while !attempt().await? {
+    loop {
+        if let Some(value) = attempt().await? {
+            return Ok(value);
+        }
         retries.again().await?;
     }
-    Ok(())
 }

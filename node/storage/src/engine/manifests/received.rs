@@ -8,7 +8,7 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{ManifestReference, RepositoryName};
-use zot_ports::metadata::{CommitOutcome, ConflictRetries, Transaction};
+use zot_ports::metadata::{CommitOutcome, Transaction, retry_for_value};
 
 use super::writer::ManifestWriter;
 use crate::{
@@ -93,20 +93,19 @@ impl SiteChanges {
         let ReceivedChange { change, manifest, from, may_move } = received;
         self.layouts.find_layout(repository).await?;
         self.layouts.compare_layout(repository).await;
-        let (queues, mut attempts) =
-            (site.onward_queues(repository, from), ConflictRetries::default());
-        loop {
+        let queues = site.onward_queues(repository, from);
+        retry_for_value(|| async {
             let reference = std::slice::from_ref(&change.reference);
             let mut states = self.replication.stamped_states(site, repository, reference).await?;
             let state =
                 states.pop().ok_or_else(|| RegistryError::internal("a row has no state"))?;
             let last = state.last.as_ref();
             if last.is_some_and(|last| !change.is_later_than(last)) {
-                return Ok(ReceivedOutcome::Outdated);
+                return Ok(Some(ReceivedOutcome::Outdated));
             }
             let here = last.and_then(|last| last.digest).filter(|_| state.is_stored);
             if here.is_some() && change.digest.is_some() && here != change.digest && !may_move {
-                return Ok(ReceivedOutcome::Refused);
+                return Ok(Some(ReceivedOutcome::Refused));
             }
             let rows =
                 self.replication.stamp_rows(site, repository, change, state.unchanged, &queues);
@@ -126,26 +125,23 @@ impl SiteChanges {
             match tried {
                 Ok(CommitOutcome::Committed) => {
                     self.manifest_writer.wake();
-                    return Ok(ReceivedOutcome::Applied(state.last.map(Box::new)));
+                    Ok(Some(ReceivedOutcome::Applied(state.last.map(Box::new))))
                 }
                 Err(
                     RegistryError::ManifestTagged { .. } | RegistryError::ManifestReferenced { .. },
-                ) => {
-                    return Ok(ReceivedOutcome::Needed);
-                }
+                ) => Ok(Some(ReceivedOutcome::Needed)),
                 Err(RegistryError::TagImmutable { .. })
                     if matches!(change.reference, ManifestReference::Digest(_)) =>
                 {
-                    return Ok(ReceivedOutcome::Needed);
+                    Ok(Some(ReceivedOutcome::Needed))
                 }
                 // What is to be deleted was removed meanwhile.
                 Ok(CommitOutcome::Conflict)
-                | Err(RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. }) => {
-                    attempts.again().await?;
-                }
-                Err(error) => return Err(error),
+                | Err(RegistryError::ManifestUnknown { .. } | RegistryError::NameUnknown { .. }) => Ok(None),
+                Err(error) => Err(error),
             }
-        }
+        })
+        .await
     }
 
     /// Stores a manifest that a change of another site needs, such as an image of its index. That is
@@ -160,12 +156,8 @@ impl SiteChanges {
         self.layouts.find_layout(repository).await?;
         let origin = ChangeOrigin::Site(&change.reference, &[]);
         let cx = context(change, false);
-        let mut attempts = ConflictRetries::default();
-        while self.try_received(&cx, repository, origin, change, manifest.clone()).await?
-            == CommitOutcome::Conflict
-        {
-            attempts.again().await?;
-        }
+        let attempt = || self.try_received(&cx, repository, origin, change, manifest.clone());
+        self.manifest_writer.operations.complete(&cx, attempt).await?;
         self.manifest_writer.wake();
         Ok(())
     }

@@ -98,10 +98,11 @@ impl ManifestWriter {
         let mut attempts = ConflictRetries::default();
         loop {
             let tried = self.try_push(planner.clone(), manifest, push, row).await;
-            if self.operations.is_made(planner.cx, &mut attempts, tried).await? {
+            if self.operations.is_made(planner.cx, tried).await? {
                 self.wake();
                 return Ok(());
             }
+            attempts.again().await?;
             self.expect_uncondemned(planner.repository, &push.digest, row).await?;
         }
     }
@@ -167,18 +168,15 @@ impl ManifestWriter {
         collisions: ManifestCollisionPolicy,
     ) -> Result<()> {
         let origin = ChangeOrigin::of_deletion(cx);
-        let mut attempts = ConflictRetries::default();
-        loop {
-            let tried = match reference {
+        let attempt = || async {
+            match reference {
                 ManifestReference::Tag(tag) => self.try_untag(cx, repository, origin, tag).await,
                 ManifestReference::Digest(digest) => {
                     self.try_delete(cx, repository, origin, digest, collisions).await
                 }
-            };
-            if self.operations.is_made(cx, &mut attempts, tried).await? {
-                break;
             }
-        }
+        };
+        self.operations.complete(cx, attempt).await?;
         self.wake();
         Ok(())
     }
