@@ -5,6 +5,8 @@
 //! is stale, or says that the process has stopped. If both run all the same, because the first was
 //! paused for too long, the first one notices that the heartbeat is not its own, and removes
 //! nothing any more: it does not know what the other one has stored.
+//!
+//! Unlike with a `RowLease`, a holder that is alive is an error, and no write is conditional.
 
 use std::{
     fs,

@@ -5,6 +5,9 @@ use super::{assert_nothing, is_product, sources};
 const BACKOFF: &[&str] = &["cluster/foundation/timing/src/backoff.rs"];
 const HTTP_CLIENT: &[&str] = &["cluster/foundation/http_client/src/lib.rs"];
 const UNIX_TIME: &str = "cluster/foundation/timing/src/unix_time.rs";
+const READABLE: &[&str] = &["cluster/foundation/timing/src/readable.rs"];
+const SHARED_CALLS: &[&str] = &["cluster/foundation/runtime/src/tasks/shared_calls.rs"];
+const ROW_LEASE: &[&str] = &["node/storage/src/row_lease.rs"];
 const TABLES: &str = "node/storage/src/tables/";
 const PORTS: &str = "node/storage/ports/";
 const UNTYPED_ROWS: &[&str] = &[
@@ -22,7 +25,7 @@ const UNTYPED_ROWS: &[&str] = &[
 
 /// Code that shows a building block of its own, the beginnings of the only paths that may have it,
 /// and what to use.
-const SIGNS: [(&str, &[&str], &str); 13] = [
+const SIGNS: [(&str, &[&str], &str); 24] = [
     ("reqwest::Client::builder", HTTP_CLIENT, "client_builder"),
     ("tls_backend_preconfigured", HTTP_CLIENT, "client_builder"),
     ("pause * 2", BACKOFF, "ExponentialBackoff"),
@@ -54,6 +57,32 @@ const SIGNS: [(&str, &[&str], &str); 13] = [
     ("RowRange::Progress", UNTYPED_ROWS, "table!"),
     ("RowKey::Tag(", UNTYPED_ROWS, "TagTable"),
     (" Key::new(", &[TABLES, PORTS, "node/storage/src/changes/tags.rs"], "table!"),
+    ("\"kB\", ", READABLE, "readable::precise_size"),
+    ("\"KB\", \"MB\"", READABLE, "readable::size"),
+    ("\"%Y-%m-%d", READABLE, "readable::date"),
+    ("} ago\"", READABLE, "readable::ago"),
+    ("receiver_count", SHARED_CALLS, "SharedCalls"),
+    ("get_or_insert_with(|| watch::Sender", SHARED_CALLS, "SharedCalls"),
+    ("(what, *retry_after,", &[PORTS], "Error::duplicate"),
+    ("{ what, retry_after: *retry_after,", &["proto/contract/"], "RegistryError::duplicate"),
+    ("waiting for another process, which", ROW_LEASE, "RowLease"),
+    ("seen: Option<(u64, Instant)>", ROW_LEASE, "RowLease"),
+    (
+        "ConflictRetries::default",
+        &[
+            PORTS,
+            // Their attempts share state, or have several outcomes without a result.
+            "node/storage/src/content/references.rs",
+            "node/storage/src/engine/blob_publishing.rs",
+            "node/storage/src/engine/manifests/mod.rs",
+            "node/storage/src/engine/manifests/writer.rs",
+            "node/storage/src/image_layouts/rebuild/",
+            "node/storage/src/metadata_cache/",
+            "node/storage/src/replication/read.rs",
+            "node/transfer/adoption/src/writer.rs",
+        ],
+        "retry_for_value",
+    ),
 ];
 
 #[test]
