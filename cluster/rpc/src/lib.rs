@@ -31,13 +31,15 @@
 //! # Files
 //! | file | has |
 //! |---|---|
-//! | `client/`, `server/` | the two ends of each call |
+//! | `calls/` | the table from which both ends of each registry call are generated |
+//! | `client/`, `server/` | the rest of both ends: deadlines, streams and the cluster service |
 //! | `status/` | maps errors to gRPC statuses |
 //! | `convert/` | converts the cluster's types |
 //! | `transport/` | opens connections |
 //! | `lanes/` | lanes, which `docs/design/lanes.md` explains |
 //! | `legacy_paths.rs` | the method paths of the previous release |
 
+mod calls;
 mod client;
 mod convert;
 mod lanes;

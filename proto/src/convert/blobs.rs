@@ -6,6 +6,8 @@ use zot_oci::ByteRange;
 use super::MalformedMessage;
 use crate::v1;
 
+message_fields!(BlobInfo as StatBlobResponse);
+
 impl From<BlobInfo> for v1::StatBlobResponse {
     fn from(info: BlobInfo) -> Self {
         Self { size: info.size }

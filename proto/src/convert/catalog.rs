@@ -2,11 +2,18 @@
 
 use std::{error::Error as StdError, str::FromStr};
 
-use zot_contract::{ListPage, PageRequest};
-use zot_oci::{Descriptor, Digest};
+use zot_contract::{ListPage, PageRequest, UserName};
+use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
 
-use super::{MalformedMessage, parse, parse_optional};
+use super::{FromWire, IntoWire, MalformedMessage, Parsed, parse, parse_optional, required};
 use crate::v1;
+
+message_fields! {
+    ListPage<RepositoryName> as Page,
+    ListPage<Tag> as Page,
+    ListPage<UserName> as Page,
+    Descriptor as Descriptor,
+}
 
 impl<T: ToString> From<&PageRequest<T>> for v1::PageRequest {
     fn from(page: &PageRequest<T>) -> Self {
@@ -34,6 +41,57 @@ impl TryFrom<v1::PageRequest> for PageRequest<Digest> {
     fn try_from(wire: v1::PageRequest) -> Result<Self, MalformedMessage> {
         let PageRequest { after, entries_max, by_digest } = wire.into();
         Ok(Self { after: parse_optional("after", after.as_deref())?, entries_max, by_digest })
+    }
+}
+
+impl IntoWire<Option<v1::PageRequest>> for &PageRequest {
+    fn into_wire(self) -> Option<v1::PageRequest> {
+        Some(self.into())
+    }
+}
+
+impl FromWire<Option<v1::PageRequest>> for PageRequest {
+    fn from_wire(wire: Option<v1::PageRequest>, field: &'static str) -> Parsed<Self> {
+        required(field, wire)
+    }
+}
+
+/// The field `entries_max` alone, for a list with only one result page.
+impl IntoWire<u32> for &PageRequest {
+    fn into_wire(self) -> u32 {
+        u32::try_from(self.entries_max).unwrap_or(u32::MAX)
+    }
+}
+
+impl FromWire<u32> for PageRequest {
+    fn from_wire(entries_max: u32, _: &'static str) -> Parsed<Self> {
+        Ok(Self::first(entries_max as usize))
+    }
+}
+
+/// The fields `after` and `entries_max`.
+impl IntoWire<(Option<String>, u32)> for &PageRequest {
+    fn into_wire(self) -> (Option<String>, u32) {
+        (self.after.as_deref().map(str::to_owned), IntoWire::<u32>::into_wire(self))
+    }
+}
+
+impl FromWire<(Option<String>, u32)> for PageRequest {
+    fn from_wire((after, entries_max): (Option<String>, u32), _: &'static str) -> Parsed<Self> {
+        Ok(Self { after: after.map(Into::into), ..Self::first(entries_max as usize) })
+    }
+}
+
+/// The entries, and the field `more`.
+impl<T: IntoWire<W>, W> IntoWire<(Vec<W>, bool)> for ListPage<T> {
+    fn into_wire(self) -> (Vec<W>, bool) {
+        (self.entries.into_wire(), self.more)
+    }
+}
+
+impl<T: FromWire<W>, W> FromWire<(Vec<W>, bool)> for ListPage<T> {
+    fn from_wire((entries, more): (Vec<W>, bool), field: &'static str) -> Parsed<Self> {
+        Ok(Self { entries: Vec::<T>::from_wire(entries, field)?, more })
     }
 }
 

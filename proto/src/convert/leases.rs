@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use prost::bytes::Bytes;
 use zot_contract::{
-    CACHED_PULLS_MAX, CachedPulls, CallSubject, LeaseGrant, LeaseRenewal, LeaseStep,
+    CACHED_PULLS_MAX, CachedPulls, CallSubject, LeaseGrant, LeaseRenewal, LeaseRevocation,
+    LeaseStep,
 };
 
-use super::{MalformedMessage, parse};
+use super::{FromWire, IntoWire, MalformedMessage, Parsed, parse};
 use crate::v1;
+
+message_fields!(LeaseRenewal as LeaseRenewal, LeaseGrant as LeaseGrant);
 
 impl From<LeaseRenewal> for v1::LeaseRenewal {
     fn from(LeaseRenewal { id, step, pulls }: LeaseRenewal) -> Self {
@@ -65,5 +69,18 @@ impl From<v1::LeaseGrant> for LeaseGrant {
             valid_for: Duration::from_millis(wire.valid_for_ms),
             reuse_for: Duration::from_millis(wire.reuse_for_ms),
         }
+    }
+}
+
+/// The fields `holder` and `rows`.
+impl IntoWire<(u64, Vec<Bytes>)> for LeaseRevocation {
+    fn into_wire(self) -> (u64, Vec<Bytes>) {
+        (self.holder, self.rows)
+    }
+}
+
+impl FromWire<(u64, Vec<Bytes>)> for LeaseRevocation {
+    fn from_wire((holder, rows): (u64, Vec<Bytes>), _: &'static str) -> Parsed<Self> {
+        Ok(Self { holder, rows })
     }
 }

@@ -1,12 +1,23 @@
 //! Manifests, on the wire.
 
 use zot_contract::{
-    ManifestInfo, ManifestOrigin, ManifestPush, OriginalPush, PushedManifest, StoredManifest,
-    TagPush, TagRule,
+    ManifestCollisionPolicy, ManifestInfo, ManifestOrigin, ManifestPush, OriginalPush,
+    PushedManifest, StoredManifest, TagPush, TagRule,
 };
 
-use super::{MalformedMessage, parse, parse_optional, required};
+use super::{FromWire, IntoWire, MalformedMessage, Parsed, parse, required};
 use crate::v1;
+
+same_fields! {
+    OriginalPush { unix_ms, is_exact, is_pinned }
+    PushedManifest { subject, warning }
+    ManifestInfo {
+        digest, media_type as "media type", size, modified_unix_ms, is_pushed, listed_by as "index",
+        warning,
+    }
+}
+
+message_fields!(ManifestPush as ManifestPush, StoredManifest as StoredManifest);
 
 impl From<ManifestPush> for v1::ManifestPush {
     fn from(push: ManifestPush) -> Self {
@@ -25,9 +36,7 @@ impl From<ManifestPush> for v1::ManifestPush {
             media_type: push.media_type.to_string(),
             content: push.bytes,
             from_registry: push.origin == ManifestOrigin::Registry,
-            original: push.original.map(|OriginalPush { unix_ms, is_exact, is_pinned }| {
-                v1::OriginalPush { unix_ms, is_exact, is_pinned }
-            }),
+            original: push.original.map(Into::into),
         }
     }
 }
@@ -55,76 +64,7 @@ impl TryFrom<v1::ManifestPush> for ManifestPush {
             } else {
                 ManifestOrigin::Client
             },
-            original: wire.original.map(|v1::OriginalPush { unix_ms, is_exact, is_pinned }| {
-                OriginalPush { unix_ms, is_exact, is_pinned }
-            }),
-        })
-    }
-}
-
-impl From<PushedManifest> for v1::PushedManifest {
-    fn from(pushed: PushedManifest) -> Self {
-        Self { subject: pushed.subject.map(|digest| digest.to_string()), warning: pushed.warning }
-    }
-}
-
-impl TryFrom<v1::PushedManifest> for PushedManifest {
-    type Error = MalformedMessage;
-
-    fn try_from(wire: v1::PushedManifest) -> Result<Self, MalformedMessage> {
-        Ok(Self {
-            subject: parse_optional("subject", wire.subject.as_deref())?,
-            warning: wire.warning,
-        })
-    }
-}
-
-impl From<ManifestInfo> for v1::ManifestInfo {
-    fn from(info: ManifestInfo) -> Self {
-        let ManifestInfo {
-            digest,
-            media_type,
-            size,
-            modified_unix_ms,
-            is_pushed,
-            listed_by,
-            warning,
-        } = info;
-        let listed_by = listed_by.map(|index| index.to_string());
-        Self {
-            digest: digest.to_string(),
-            media_type: media_type.to_string(),
-            size,
-            modified_unix_ms,
-            is_pushed,
-            listed_by,
-            warning,
-        }
-    }
-}
-
-impl TryFrom<v1::ManifestInfo> for ManifestInfo {
-    type Error = MalformedMessage;
-
-    fn try_from(wire: v1::ManifestInfo) -> Result<Self, MalformedMessage> {
-        let v1::ManifestInfo {
-            digest,
-            media_type,
-            size,
-            modified_unix_ms,
-            is_pushed,
-            listed_by,
-            warning,
-        } = wire;
-        let listed_by = parse_optional("index", listed_by.as_deref())?;
-        Ok(Self {
-            digest: parse("digest", &digest)?,
-            media_type: parse("media type", &media_type)?,
-            size,
-            modified_unix_ms,
-            is_pushed,
-            listed_by,
-            warning,
+            original: wire.original.map(OriginalPush::try_from).transpose()?,
         })
     }
 }
@@ -140,5 +80,37 @@ impl TryFrom<v1::StoredManifest> for StoredManifest {
 
     fn try_from(wire: v1::StoredManifest) -> Result<Self, MalformedMessage> {
         Ok(Self { info: required("description of the manifest", wire.info)?, bytes: wire.content })
+    }
+}
+
+/// The field `refuse_collisions`.
+impl IntoWire<bool> for ManifestCollisionPolicy {
+    fn into_wire(self) -> bool {
+        self == Self::Refused
+    }
+}
+
+impl FromWire<bool> for ManifestCollisionPolicy {
+    fn from_wire(is_refused: bool, _: &'static str) -> Parsed<Self> {
+        Ok(if is_refused { Self::Refused } else { Self::Accepted })
+    }
+}
+
+/// The fields `tag`, `may_create` and `may_move`.
+impl IntoWire<(String, bool, bool)> for &TagPush {
+    fn into_wire(self) -> (String, bool, bool) {
+        (self.tag.to_string(), self.rule != TagRule::Existing, self.rule != TagRule::New)
+    }
+}
+
+impl FromWire<(String, bool, bool)> for TagPush {
+    fn from_wire(wire: (String, bool, bool), field: &'static str) -> Parsed<Self> {
+        let (tag, may_create, may_move) = wire;
+        let rule = match (may_create, may_move) {
+            (true, true) => TagRule::Any,
+            (false, true) => TagRule::Existing,
+            (_, false) => TagRule::New,
+        };
+        Ok(Self { tag: parse(field, &tag)?, rule })
     }
 }

@@ -1,5 +1,11 @@
 //! Converts between messages and the contract's types. The content of messages is checked here and
 //! nowhere else.
+//!
+//! [`IntoWire`] and [`FromWire`] convert the arguments and results of calls, and the fields of
+//! messages. `same_fields!` implements them for a type whose message has the same fields.
+
+#[macro_use]
+mod macros;
 
 mod blobs;
 mod catalog;
@@ -7,6 +13,7 @@ mod cause;
 mod changes;
 mod context;
 mod error;
+mod fields;
 mod images;
 mod leases;
 mod manifests;
@@ -14,6 +21,7 @@ mod policies;
 mod projects;
 mod reason;
 mod uploads;
+mod upstream_access;
 mod users;
 mod webhooks;
 
@@ -22,7 +30,11 @@ use std::{error::Error as StdError, str::FromStr};
 use zot_contract::RegistryError;
 
 pub use cause::{causes, rebuilt};
+pub use fields::{FromWire, IntoWire};
 pub use uploads::ChunkHeader;
+
+/// The result of validating a message or a field.
+pub type Parsed<T> = Result<T, MalformedMessage>;
 
 /// A message that breaks the protocol.
 #[derive(Debug, thiserror::Error)]

@@ -5,156 +5,56 @@ use zot_contract::{
     TagStatus,
 };
 
-use super::{MalformedMessage, parse, parse_optional};
+use super::{FromWire, IntoWire, MalformedMessage, Parsed, parse};
 use crate::v1;
 
-impl From<Vec<TagStatus>> for v1::TagStatuses {
-    fn from(statuses: Vec<TagStatus>) -> Self {
-        let tags = statuses.into_iter().map(|status| v1::TagStatus {
-            tag: status.tag.to_string(),
-            prevents_move: status.protection.prevents_move,
-            prevents_delete: status.protection.prevents_delete,
-            conflict: status.conflict.map(|conflict| v1::TagConflict {
-                site: conflict.site,
-                digest: conflict.digest.map(|digest| digest.to_string()),
-                since_unix_ms: conflict.since_unix_ms,
-            }),
-        });
-        Self { tags: tags.collect() }
+same_fields! {
+    TagConflict { site, digest, since_unix_ms }
+    RetentionRemoval { tag, digest, reason, pushed_unix_ms, bytes }
+    RetentionPreview {
+        removals, removed_tags, removed_untagged, kept_tags, bytes, held_until_unix_ms,
+        next_run_unix_ms, is_enabled, file_rules, project_rules,
+    }
+    QuotaStatus {
+        kind as "kind of quota", name, limit_bytes, used_bytes, manifest_limit_bytes,
+        manifest_bytes,
     }
 }
 
-impl TryFrom<v1::TagStatuses> for Vec<TagStatus> {
-    type Error = MalformedMessage;
-
-    fn try_from(wire: v1::TagStatuses) -> Result<Self, MalformedMessage> {
-        let mut statuses = Self::with_capacity(wire.tags.len());
-        for v1::TagStatus { tag, prevents_move, prevents_delete, conflict } in wire.tags {
-            let conflict = match conflict {
-                Some(v1::TagConflict { site, digest, since_unix_ms }) => {
-                    let digest = parse_optional("digest", digest.as_deref())?;
-                    Some(TagConflict { site, digest, since_unix_ms })
-                }
-                None => None,
-            };
-            let protection = TagProtection { prevents_move, prevents_delete };
-            statuses.push(TagStatus { tag: parse("tag", &tag)?, protection, conflict });
-        }
-        Ok(statuses)
+impl IntoWire<v1::TagStatus> for TagStatus {
+    fn into_wire(self) -> v1::TagStatus {
+        let TagProtection { prevents_move, prevents_delete } = self.protection;
+        let conflict = self.conflict.map(Into::into);
+        v1::TagStatus { tag: self.tag.to_string(), prevents_move, prevents_delete, conflict }
     }
 }
 
-impl From<RetentionPreview> for v1::RetentionPreview {
-    fn from(preview: RetentionPreview) -> Self {
-        let removals = preview.removals.into_iter().map(|removal| v1::RetentionRemoval {
-            tag: removal.tag.map(|tag| tag.to_string()),
-            digest: removal.digest.to_string(),
-            reason: removal.reason,
-            pushed_unix_ms: removal.pushed_unix_ms,
-            bytes: removal.bytes,
-        });
-        Self {
-            removals: removals.collect(),
-            removed_tags: preview.removed_tags,
-            removed_untagged: preview.removed_untagged,
-            kept_tags: preview.kept_tags,
-            bytes: preview.bytes,
-            held_until_unix_ms: preview.held_until_unix_ms,
-            next_run_unix_ms: preview.next_run_unix_ms,
-            is_enabled: preview.is_enabled,
-            file_rules: preview.file_rules,
-            project_rules: preview.project_rules,
-        }
+impl FromWire<v1::TagStatus> for TagStatus {
+    fn from_wire(wire: v1::TagStatus, _: &'static str) -> Parsed<Self> {
+        let v1::TagStatus { tag, prevents_move, prevents_delete, conflict } = wire;
+        let conflict = conflict.map(TagConflict::try_from).transpose()?;
+        let protection = TagProtection { prevents_move, prevents_delete };
+        Ok(Self { tag: parse("tag", &tag)?, protection, conflict })
     }
 }
 
-impl TryFrom<v1::RetentionPreview> for RetentionPreview {
-    type Error = MalformedMessage;
-
-    fn try_from(wire: v1::RetentionPreview) -> Result<Self, MalformedMessage> {
-        let removals = wire.removals.into_iter().map(|removal| {
-            Ok(RetentionRemoval {
-                tag: parse_optional("tag", removal.tag.as_deref())?,
-                digest: parse("digest", &removal.digest)?,
-                reason: removal.reason,
-                pushed_unix_ms: removal.pushed_unix_ms,
-                bytes: removal.bytes,
-            })
-        });
-        Ok(Self {
-            removals: removals.collect::<Result<_, MalformedMessage>>()?,
-            removed_tags: wire.removed_tags,
-            removed_untagged: wire.removed_untagged,
-            kept_tags: wire.kept_tags,
-            bytes: wire.bytes,
-            held_until_unix_ms: wire.held_until_unix_ms,
-            next_run_unix_ms: wire.next_run_unix_ms,
-            is_enabled: wire.is_enabled,
-            file_rules: wire.file_rules,
-            project_rules: wire.project_rules,
+impl IntoWire<i32> for QuotaKind {
+    fn into_wire(self) -> i32 {
+        i32::from(match self {
+            Self::Project => v1::QuotaKind::Project,
+            Self::Group => v1::QuotaKind::Group,
+            Self::Repository => v1::QuotaKind::Repository,
         })
     }
 }
 
-impl From<Vec<QuotaStatus>> for v1::QuotaStatuses {
-    fn from(statuses: Vec<QuotaStatus>) -> Self {
-        let quotas = statuses.into_iter().map(|status| {
-            let QuotaStatus {
-                kind,
-                name,
-                limit_bytes,
-                used_bytes,
-                manifest_limit_bytes,
-                manifest_bytes,
-            } = status;
-            let kind = match kind {
-                QuotaKind::Project => v1::QuotaKind::Project,
-                QuotaKind::Group => v1::QuotaKind::Group,
-                QuotaKind::Repository => v1::QuotaKind::Repository,
-            };
-            v1::QuotaStatus {
-                kind: kind.into(),
-                name,
-                limit_bytes,
-                used_bytes,
-                manifest_limit_bytes,
-                manifest_bytes,
-            }
-        });
-        Self { quotas: quotas.collect() }
-    }
-}
-
-impl TryFrom<v1::QuotaStatuses> for Vec<QuotaStatus> {
-    type Error = MalformedMessage;
-
-    fn try_from(wire: v1::QuotaStatuses) -> Result<Self, MalformedMessage> {
-        let statuses = wire.quotas.into_iter().map(|status| {
-            let kind = match status.kind() {
-                v1::QuotaKind::Project => QuotaKind::Project,
-                v1::QuotaKind::Group => QuotaKind::Group,
-                v1::QuotaKind::Repository => QuotaKind::Repository,
-                v1::QuotaKind::Unspecified => {
-                    return Err(MalformedMessage::Missing { field: "kind of quota" });
-                }
-            };
-            let v1::QuotaStatus {
-                name,
-                limit_bytes,
-                used_bytes,
-                manifest_limit_bytes,
-                manifest_bytes,
-                ..
-            } = status;
-            Ok(QuotaStatus {
-                kind,
-                name,
-                limit_bytes,
-                used_bytes,
-                manifest_limit_bytes,
-                manifest_bytes,
-            })
-        });
-        statuses.collect()
+impl FromWire<i32> for QuotaKind {
+    fn from_wire(wire: i32, field: &'static str) -> Parsed<Self> {
+        match v1::QuotaKind::try_from(wire) {
+            Ok(v1::QuotaKind::Project) => Ok(Self::Project),
+            Ok(v1::QuotaKind::Group) => Ok(Self::Group),
+            Ok(v1::QuotaKind::Repository) => Ok(Self::Repository),
+            Ok(v1::QuotaKind::Unspecified) | Err(_) => Err(MalformedMessage::Missing { field }),
+        }
     }
 }

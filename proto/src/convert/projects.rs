@@ -1,70 +1,66 @@
 //! The rows of projects.
 
 use prost::bytes::Bytes;
-use zot_contract::{ImageAuditEntry, ProjectRow, ProjectRowCondition, ProjectRowWrite};
+use zot_contract::{
+    ImageAuditEntry, ProjectRow, ProjectRowCondition, ProjectRowRange, ProjectRowWrite,
+};
 
+use super::{FromWire, IntoWire, Parsed};
 use crate::v1;
 
-impl From<ProjectRow> for v1::ProjectRow {
-    fn from(ProjectRow { key, value }: ProjectRow) -> Self {
-        Self { key, value }
+same_fields! {
+    ProjectRow { key, value }
+    ImageAuditEntry {
+        position, unix_ms, actor, request, is_deletion, repository, reference, digest,
     }
 }
 
-impl From<v1::ProjectRow> for ProjectRow {
-    fn from(v1::ProjectRow { key, value }: v1::ProjectRow) -> Self {
-        Self { key, value }
-    }
-}
-
-impl From<&ProjectRowWrite> for v1::ProjectRowWrite {
-    fn from(write: &ProjectRowWrite) -> Self {
-        let expected = match &write.expect {
+impl IntoWire<v1::ProjectRowWrite> for ProjectRowWrite {
+    fn into_wire(self) -> v1::ProjectRowWrite {
+        let expected = match self.expect {
             ProjectRowCondition::Anything => None,
             ProjectRowCondition::Absent => Some(Bytes::new()),
-            ProjectRowCondition::Value(value) => Some(value.clone()),
+            ProjectRowCondition::Value(value) => Some(value),
         };
-        Self { key: write.key.clone(), expected, value: write.value.clone() }
+        v1::ProjectRowWrite { key: self.key, expected, value: self.value }
     }
 }
 
-impl From<v1::ProjectRowWrite> for ProjectRowWrite {
-    fn from(v1::ProjectRowWrite { key, expected, value }: v1::ProjectRowWrite) -> Self {
-        let expect = match expected {
+impl FromWire<v1::ProjectRowWrite> for ProjectRowWrite {
+    fn from_wire(wire: v1::ProjectRowWrite, _: &'static str) -> Parsed<Self> {
+        let expect = match wire.expected {
             None => ProjectRowCondition::Anything,
             Some(value) if value.is_empty() => ProjectRowCondition::Absent,
             Some(value) => ProjectRowCondition::Value(value),
         };
-        Self { key, expect, value }
+        Ok(Self { key: wire.key, expect, value: wire.value })
     }
 }
 
-impl From<ImageAuditEntry> for v1::ImageAuditEntry {
-    fn from(entry: ImageAuditEntry) -> Self {
-        Self {
-            position: entry.position,
-            unix_ms: entry.unix_ms,
-            actor: entry.actor,
-            request: entry.request,
-            is_deletion: entry.is_deletion,
-            repository: entry.repository,
-            reference: entry.reference,
-            digest: entry.digest,
-        }
+/// The fields `prefix`, `after` and `rows_max`.
+impl IntoWire<(String, String, u32)> for &ProjectRowRange {
+    fn into_wire(self) -> (String, String, u32) {
+        (self.prefix.clone(), self.after.clone(), self.limit() as u32)
     }
 }
 
-impl From<v1::ImageAuditEntry> for ImageAuditEntry {
-    fn from(entry: v1::ImageAuditEntry) -> Self {
-        Self {
-            position: entry.position,
-            unix_ms: entry.unix_ms,
-            actor: entry.actor,
-            request: entry.request,
-            is_deletion: entry.is_deletion,
-            repository: entry.repository,
-            reference: entry.reference,
-            digest: entry.digest,
-        }
+impl FromWire<(String, String, u32)> for ProjectRowRange {
+    fn from_wire(wire: (String, String, u32), _: &'static str) -> Parsed<Self> {
+        let (prefix, after, rows_max) = wire;
+        Ok(Self { prefix, after, rows_max: rows_max as usize })
+    }
+}
+
+/// An empty value stands for an absent row.
+impl IntoWire<v1::GetProjectRowsResponse> for Vec<Option<Bytes>> {
+    fn into_wire(self) -> v1::GetProjectRowsResponse {
+        let values = self.into_iter().map(Option::unwrap_or_default).collect();
+        v1::GetProjectRowsResponse { values }
+    }
+}
+
+impl FromWire<v1::GetProjectRowsResponse> for Vec<Option<Bytes>> {
+    fn from_wire(wire: v1::GetProjectRowsResponse, _: &'static str) -> Parsed<Self> {
+        Ok(wire.values.into_iter().map(|value| (!value.is_empty()).then_some(value)).collect())
     }
 }

@@ -215,10 +215,10 @@ proptest! {
         survives(&descriptor(), &edits, |descriptor: &Descriptor| descriptor.clone().into())?;
         survives(&page(["a", "a/b"]), &edits, |page: &ListPage<RepositoryName>| page.clone().into())?;
         survives(&page(["v1", "v2"]), &edits, |page: &ListPage<Tag>| page.clone().into())?;
-        survives(&found_user(), &edits, |user: &FoundUser| user.into())?;
+        survives(&found_user(), &edits, |user: &FoundUser| user.clone().into())?;
         let record = found_user().record.unwrap();
-        survives(&record.api_keys[0], &edits, |key: &ApiKey| key.into())?;
-        survives(&record, &edits, |record: &UserRecord| record.into())?;
+        survives(&record.api_keys[0], &edits, |key: &ApiKey| key.clone().into())?;
+        survives(&record, &edits, |record: &UserRecord| record.clone().into())?;
     }
 
     #[test]

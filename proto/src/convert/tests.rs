@@ -1,8 +1,8 @@
 //! Tests that an invalid message is rejected as a whole.
 
 use zot_contract::{
-    ApiKey, CallContext, FoundUser, ListPage, ManifestPush, PushedManifest, StoredManifest,
-    UserRecord,
+    ApiKey, CallContext, FoundUser, ListPage, ManifestInfo, ManifestPush, PushedManifest,
+    QuotaStatus, SessionMark, StoredManifest, UserRecord, WebhookDelivery,
 };
 use zot_oci::{ByteRange, Descriptor, Digest, InvalidManifest, RepositoryName, Tag};
 
@@ -115,6 +115,35 @@ fn a_user_of_nonsense_is_refused() {
 fn what_is_absent_is_named() {
     let missing = required::<_, CallContext>("context", None::<v1::Context>).unwrap_err();
     assert_eq!(missing.to_string(), "message has no context");
+}
+
+#[test]
+fn an_error_names_the_field() {
+    let info = || v1::ManifestInfo {
+        digest: digest(),
+        media_type: "a/b".to_owned(),
+        ..Default::default()
+    };
+    let without_digest = v1::ManifestInfo { digest: String::new(), ..info() };
+    let without_index = v1::ManifestInfo { listed_by: Some(String::new()), ..info() };
+    let unknown_quota = v1::QuotaStatus { kind: 99, ..Default::default() };
+    let errors = [
+        (ManifestInfo::try_from(without_digest).unwrap_err(), "an invalid digest"),
+        (ManifestInfo::try_from(without_index).unwrap_err(), "an invalid index"),
+        (FoundUser::try_from(v1::FoundUser::default()).unwrap_err(), "no record"),
+        (QuotaStatus::try_from(unknown_quota).unwrap_err(), "no kind of quota"),
+        (
+            WebhookDelivery::try_from(v1::WebhookDelivery::default()).unwrap_err(),
+            "no known outcome",
+        ),
+        (
+            SessionMark::try_from(v1::SessionMark::default()).unwrap_err(),
+            "an invalid key of a session",
+        ),
+    ];
+    for (error, expected) in errors {
+        assert_eq!(error.to_string(), format!("message has {expected}"));
+    }
 }
 
 #[test]

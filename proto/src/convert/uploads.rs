@@ -70,6 +70,8 @@ impl From<v1::FinishUploadRequest> for Option<Part> {
     }
 }
 
+message_fields!(UploadStatus as UploadStatusResponse);
+
 impl From<UploadStatus> for v1::UploadStatusResponse {
     fn from(status: UploadStatus) -> Self {
         Self { offset: status.offset }

@@ -1,41 +1,38 @@
 //! Deliveries to webhooks, on the wire.
 
-use zot_contract::{DeliveryOutcome, WebhookDelivery};
+use zot_contract::{DeliveryOutcome, ListPage, WebhookDelivery};
 
-use super::MalformedMessage;
+use super::{FromWire, IntoWire, MalformedMessage, Parsed};
 use crate::v1;
 
-impl From<WebhookDelivery> for v1::WebhookDelivery {
-    fn from(delivery: WebhookDelivery) -> Self {
-        Self {
-            unix_ms: delivery.unix_ms,
-            event_id: delivery.event_id,
-            event_type: delivery.event_type,
-            repository: delivery.repository,
-            reference: delivery.reference,
-            outcome: delivery.outcome.as_str().to_owned(),
-            attempts: delivery.attempts,
-            duration_ms: delivery.duration_ms,
-            response: delivery.response,
-        }
+same_fields! {
+    WebhookDelivery {
+        unix_ms, event_id, event_type, repository, reference, outcome as "known outcome", attempts,
+        duration_ms, response,
     }
 }
 
-impl TryFrom<v1::WebhookDelivery> for WebhookDelivery {
-    type Error = MalformedMessage;
+impl IntoWire<String> for DeliveryOutcome {
+    fn into_wire(self) -> String {
+        self.as_str().to_owned()
+    }
+}
 
-    fn try_from(wire: v1::WebhookDelivery) -> Result<Self, MalformedMessage> {
-        let outcome = DeliveryOutcome::named(&wire.outcome);
-        Ok(Self {
-            unix_ms: wire.unix_ms,
-            event_id: wire.event_id,
-            event_type: wire.event_type,
-            repository: wire.repository,
-            reference: wire.reference,
-            outcome: outcome.ok_or(MalformedMessage::Missing { field: "known outcome" })?,
-            attempts: wire.attempts,
-            duration_ms: wire.duration_ms,
-            response: wire.response,
-        })
+impl FromWire<String> for DeliveryOutcome {
+    fn from_wire(wire: String, field: &'static str) -> Parsed<Self> {
+        Self::named(&wire).ok_or(MalformedMessage::Missing { field })
+    }
+}
+
+/// There is only one result page.
+impl IntoWire<Vec<v1::WebhookDelivery>> for ListPage<WebhookDelivery> {
+    fn into_wire(self) -> Vec<v1::WebhookDelivery> {
+        self.entries.into_wire()
+    }
+}
+
+impl FromWire<Vec<v1::WebhookDelivery>> for ListPage<WebhookDelivery> {
+    fn from_wire(wire: Vec<v1::WebhookDelivery>, field: &'static str) -> Parsed<Self> {
+        Ok(Self { entries: FromWire::from_wire(wire, field)?, more: false })
     }
 }

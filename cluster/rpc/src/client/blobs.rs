@@ -1,41 +1,25 @@
-//! The client for blobs. It counts the bytes that it reads: a short read is an error, however the
-//! stream ended.
+//! Downloads blobs. The client counts the bytes that it reads: a short read is an error, however
+//! the stream ended.
 
 use bytes::Bytes;
 use futures::stream;
 use tokio::time::timeout;
 use tonic::Streaming;
-use zot_contract::{
-    BlobBody, BlobInfo, BlobRequest, Blobs, CallContext, FetchedBlob, RegistryError, Result,
-};
-use zot_macros::boxed;
+use zot_contract::{BlobBody, BlobRequest, CallContext, FetchedBlob, RegistryError, Result};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_proto::{
     convert::{MalformedMessage, parse},
-    v1::{self, lane_request::Kind as Question, read_blob_response::Part},
+    v1::{self, read_blob_response::Part},
 };
 
 use super::RemoteRegistry;
 use crate::{READ_IDLE_MAX, status};
 
-#[boxed]
-impl Blobs for RemoteRegistry {
-    async fn stat_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<BlobInfo> {
-        let message = v1::StatBlobRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            digest: digest.to_string(),
-        };
-        let call = async |request| self.blobs().stat_blob(request).await;
-        Ok(self.often(message, Question::StatBlob, call).await?.into())
-    }
+type Parts = Streaming<v1::ReadBlobResponse>;
 
-    async fn read_blob(
+impl RemoteRegistry {
+    /// Returns the bytes of a blob, and never its location.
+    pub(crate) async fn download_bytes(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -43,7 +27,7 @@ impl Blobs for RemoteRegistry {
         range: Option<ByteRange>,
     ) -> Result<BlobBody> {
         let request = BlobRequest { range, ..BlobRequest::default() };
-        match self.fetch_blob(cx, repository, digest, &request).await? {
+        match self.download(cx, repository, digest, &request).await? {
             FetchedBlob::Here(body) => Ok(body),
             FetchedBlob::Elsewhere(_) | FetchedBlob::Segmented(_) => {
                 Err(MalformedMessage::Order { expected: "the header of a blob" }.into())
@@ -51,7 +35,8 @@ impl Blobs for RemoteRegistry {
         }
     }
 
-    async fn fetch_blob(
+    /// Requests a blob over a lane, or over gRPC when no lane is available.
+    pub(crate) async fn download(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -83,46 +68,6 @@ impl Blobs for RemoteRegistry {
         }
     }
 
-    async fn mount_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-        from: Option<&RepositoryName>,
-    ) -> Result<bool> {
-        let message = v1::MountBlobRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            digest: digest.to_string(),
-            from: from.map(ToString::to_string),
-        };
-        let patient = self.patient();
-        Ok(patient
-            .await_response(patient.blobs().mount_blob(patient.request(message)))
-            .await?
-            .mounted)
-    }
-
-    async fn delete_blob(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        digest: &Digest,
-    ) -> Result<()> {
-        let message = v1::DeleteBlobRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            digest: digest.to_string(),
-        };
-        self.await_response(self.blobs().delete_blob(self.request(message)))
-            .await
-            .map(|v1::DeleteBlobResponse {}| ())
-    }
-}
-
-type Parts = Streaming<v1::ReadBlobResponse>;
-
-impl RemoteRegistry {
     /// Asks for a blob. The first part of the response, and those to come.
     async fn begin(&self, message: v1::ReadBlobRequest) -> Result<(Option<Part>, Parts)> {
         let mut client = self.blob_streams();

@@ -1,47 +1,15 @@
-//! The client for lists.
+//! Receives a result page of referrers, which arrives in parts.
 
 use tokio::time::timeout;
-use zot_contract::{CallContext, Catalog, ListPage, PageRequest, Result};
-use zot_macros::boxed;
-use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
+use zot_contract::{CallContext, ListPage, PageRequest, Result};
+use zot_oci::{Descriptor, Digest, RepositoryName};
 use zot_proto::v1;
 
 use super::RemoteRegistry;
 use crate::status;
 
-#[boxed]
-impl Catalog for RemoteRegistry {
-    async fn list_repositories(
-        &self,
-        cx: &CallContext,
-        page: &PageRequest,
-    ) -> Result<ListPage<RepositoryName>> {
-        let message =
-            v1::ListRepositoriesRequest { context: Some(cx.into()), page: Some(page.into()) };
-        Ok(self
-            .await_response(self.catalog().list_repositories(self.request(message)))
-            .await?
-            .try_into()?)
-    }
-
-    async fn list_tags(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        page: &PageRequest,
-    ) -> Result<ListPage<Tag>> {
-        let message = v1::ListTagsRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            page: Some(page.into()),
-        };
-        Ok(self
-            .await_response(self.catalog().list_tags(self.request(message)))
-            .await?
-            .try_into()?)
-    }
-
-    async fn list_referrers(
+impl RemoteRegistry {
+    pub(crate) async fn receive_referrers(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -58,9 +26,7 @@ impl Catalog for RemoteRegistry {
         let listed = timeout(self.deadline, self.collect_referrers(message)).await;
         listed.map_err(|_| status::overdue(self.deadline))?
     }
-}
 
-impl RemoteRegistry {
     async fn collect_referrers(
         &self,
         message: v1::ListReferrersRequest,

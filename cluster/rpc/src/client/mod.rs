@@ -1,16 +1,11 @@
 //! A registry in another process.
 
-mod admin;
 mod blobs;
 mod catalog;
 mod cluster;
-mod images;
-mod manifests;
 mod named_nodes;
 mod peers;
-mod projects;
 mod uploads;
-mod users;
 
 use std::{
     fmt,
@@ -27,9 +22,10 @@ use tonic::{Request, Response, transport::Channel};
 use zot_contract::RegistryError;
 use zot_macros::boxed;
 use zot_proto::v1::{
-    self, blob_service_client::BlobServiceClient, catalog_service_client::CatalogServiceClient,
-    cluster_service_client::ClusterServiceClient, image_service_client::ImageServiceClient,
-    lane_request::Kind as Question, manifest_service_client::ManifestServiceClient,
+    self, admin_service_client::AdminServiceClient, blob_service_client::BlobServiceClient,
+    catalog_service_client::CatalogServiceClient, cluster_service_client::ClusterServiceClient,
+    image_service_client::ImageServiceClient, lane_request::Kind as Question,
+    manifest_service_client::ManifestServiceClient, project_service_client::ProjectServiceClient,
     upload_service_client::UploadServiceClient, user_service_client::UserServiceClient,
 };
 
@@ -63,7 +59,7 @@ const STREAM_CONNECTIONS: usize = 2;
 pub struct RemoteRegistry {
     address: Arc<str>,
     /// For calls without a body, so that blobs do not delay them.
-    calls: Channel,
+    pub(crate) calls: Channel,
     streams: Arc<BodyChannels>,
     lanes: LanePool,
     prover: RequestProver,
@@ -105,8 +101,9 @@ impl RemoteRegistry {
         Self { deadline, ..self }
     }
 
-    /// Returns the same registry with a deadline for calls in which the node may copy blobs.
-    fn patient(&self) -> Self {
+    /// Returns the same registry with a deadline for calls in which the node may copy blobs or read
+    /// a whole repository.
+    pub(crate) fn patient(&self) -> Self {
         self.clone().with_deadline(self.deadline.max(COPIED_WITHIN))
     }
 
@@ -123,7 +120,7 @@ impl RemoteRegistry {
         }
     }
 
-    fn blobs(&self) -> BlobServiceClient<Channel> {
+    pub(crate) fn blobs(&self) -> BlobServiceClient<Channel> {
         BlobServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
@@ -131,7 +128,7 @@ impl RemoteRegistry {
         BlobServiceClient::new(self.streams.next()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn uploads(&self) -> UploadServiceClient<Channel> {
+    pub(crate) fn uploads(&self) -> UploadServiceClient<Channel> {
         UploadServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
@@ -139,24 +136,32 @@ impl RemoteRegistry {
         UploadServiceClient::new(self.streams.next()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn manifests(&self) -> ManifestServiceClient<Channel> {
+    pub(crate) fn manifests(&self) -> ManifestServiceClient<Channel> {
         ManifestServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn catalog(&self) -> CatalogServiceClient<Channel> {
+    pub(crate) fn catalog(&self) -> CatalogServiceClient<Channel> {
         CatalogServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn images(&self) -> ImageServiceClient<Channel> {
+    pub(crate) fn images(&self) -> ImageServiceClient<Channel> {
         ImageServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn users(&self) -> UserServiceClient<Channel> {
+    pub(crate) fn users(&self) -> UserServiceClient<Channel> {
         UserServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
+    pub(crate) fn projects(&self) -> ProjectServiceClient<Channel> {
+        ProjectServiceClient::new(self.calls.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn admin(&self) -> AdminServiceClient<Channel> {
+        AdminServiceClient::new(self.calls.clone())
+    }
+
     /// Returns a request that tells the server its deadline.
-    fn request<T>(&self, message: T) -> Request<T> {
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(self.deadline);
         request
@@ -164,7 +169,7 @@ impl RemoteRegistry {
 
     /// Sends a frequent request over a lane, or over gRPC when no lane is available. HTTP/2 makes
     /// such a request up to twice as expensive.
-    async fn often<Q: Clone, A: Message + Default>(
+    pub(crate) async fn often<Q: Clone, A: Message + Default>(
         &self,
         message: Q,
         question: fn(Q) -> Question,
@@ -178,13 +183,31 @@ impl RemoteRegistry {
     }
 
     /// Returns the response to a call without a stream, or an error at its deadline.
-    async fn await_response<T>(
+    pub(crate) async fn await_response<T>(
         &self,
         call: impl Future<Output = RpcResult<T>>,
     ) -> Result<T, RegistryError> {
         let response =
             timeout(self.deadline, call).await.map_err(|_| status::overdue(self.deadline))?;
         response.map(Response::into_inner).map_err(|refusal| self.named(status::error(&refusal)))
+    }
+
+    /// Like `await_response`, but tells a node of a release without the method from one that fails.
+    pub(crate) async fn await_new_method<T>(
+        &self,
+        call: impl Future<Output = RpcResult<T>>,
+    ) -> Result<T, RegistryError> {
+        let mut is_older = false;
+        let noting = async {
+            let response = call.await;
+            is_older = response.as_ref().is_err_and(status::is_unknown_method);
+            response
+        };
+        let response = self.await_response(noting).await;
+        if is_older {
+            return Err(RegistryError::OlderMember { member: self.address.to_string() });
+        }
+        response
     }
 
     /// Adds the address of the node to the error of an older release, which does not say it.

@@ -1,5 +1,5 @@
-//! The client for uploads. A complete body ends with an end marker. Without it, the server treats
-//! the body as truncated.
+//! Sends chunks of uploads. A complete body ends with an end marker. Without it, the server
+//! treats the body as truncated.
 
 use std::sync::Arc;
 
@@ -8,12 +8,11 @@ use futures::{Stream, StreamExt as _, future, stream};
 use parking_lot::Mutex;
 use tonic::Response;
 use zot_contract::{
-    BoxError, CallContext, RegistryError, Result, UploadChunk, UploadId, UploadStatus, Uploads,
+    BoxError, CallContext, RegistryError, Result, UploadChunk, UploadId, UploadStatus,
 };
-use zot_macros::boxed;
-use zot_oci::{Digest, DigestAlgorithm, RepositoryName};
+use zot_oci::{Digest, RepositoryName};
 use zot_proto::{
-    convert::{ChunkHeader, causes, parse},
+    convert::{ChunkHeader, causes},
     v1::{self, append_upload_request, body_part::Part, finish_upload_request},
 };
 
@@ -23,38 +22,8 @@ use crate::{
     status::{self, RpcResult},
 };
 
-#[boxed]
-impl Uploads for RemoteRegistry {
-    async fn open_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        algorithm: DigestAlgorithm,
-    ) -> Result<UploadId> {
-        let message = v1::OpenUploadRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            algorithm: algorithm.to_string(),
-        };
-        let opened = self.await_response(self.uploads().open_upload(self.request(message))).await?;
-        Ok(parse("upload", &opened.upload)?)
-    }
-
-    async fn upload_status(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<UploadStatus> {
-        let message = v1::UploadStatusRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            upload: upload.to_string(),
-        };
-        Ok(self.await_response(self.uploads().upload_status(self.request(message))).await?.into())
-    }
-
-    async fn append_upload(
+impl RemoteRegistry {
+    pub(crate) async fn send_chunk(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -72,7 +41,7 @@ impl Uploads for RemoteRegistry {
             .map_err(|error| self.named(error))
     }
 
-    async fn finish_upload(
+    pub(crate) async fn send_last_chunk(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
@@ -91,22 +60,6 @@ impl Uploads for RemoteRegistry {
             .check_response(self.upload_streams().finish_upload(messages).await)
             .map(|v1::FinishUploadResponse {}| ())
             .map_err(|error| self.named(error))
-    }
-
-    async fn cancel_upload(
-        &self,
-        cx: &CallContext,
-        repository: &RepositoryName,
-        upload: UploadId,
-    ) -> Result<()> {
-        let message = v1::CancelUploadRequest {
-            context: Some(cx.into()),
-            repository: repository.to_string(),
-            upload: upload.to_string(),
-        };
-        self.await_response(self.uploads().cancel_upload(self.request(message)))
-            .await
-            .map(|v1::CancelUploadResponse {}| ())
     }
 }
 

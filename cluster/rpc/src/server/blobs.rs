@@ -1,89 +1,35 @@
-//! The server for blobs.
+//! Streams blobs.
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future, stream};
-use tonic::{Request, Response};
 use zot_contract::{BlobBody, BlobRequest, FetchedBlob, RegistryError};
 use zot_oci::ByteRange;
 use zot_proto::{
-    convert::{parse, parse_optional, required},
-    v1::{self, blob_service_server::BlobService, read_blob_response::Part},
+    convert::{parse, required},
+    v1::{self, read_blob_response::Part},
 };
 
 use super::{GrpcRegistry, ResponseStream};
 use crate::{
     PIECE_BYTES_MAX,
-    status::{Refusal, RpcResult, refusal},
+    status::{Refusal, refusal},
 };
 
-#[tonic::async_trait]
-impl BlobService for GrpcRegistry {
-    type ReadBlobStream = ResponseStream<v1::ReadBlobResponse>;
-
-    async fn stat_blob(
-        &self,
-        request: Request<v1::StatBlobRequest>,
-    ) -> RpcResult<v1::StatBlobResponse> {
-        let asked = request.into_inner();
-        let (repository, digest) =
-            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
-        let cx = required("context", asked.context)?;
-        let info = self
-            .registry
-            .stat_blob(&cx, &repository, &digest)
-            .await
-            .map_err(|error| refusal(&error))?;
-        Ok(Response::new(info.into()))
-    }
-
-    async fn read_blob(
-        &self,
-        request: Request<v1::ReadBlobRequest>,
-    ) -> RpcResult<Self::ReadBlobStream> {
-        match self.fetch(request.into_inner()).await?.0 {
-            FetchedBlob::Here(body) => Ok(Response::new(messages(body))),
-            FetchedBlob::Elsewhere(url) => {
-                let url = url.as_str().to_owned();
-                Ok(Response::new(single(Part::Elsewhere(v1::BlobElsewhere { url }))))
-            }
-            FetchedBlob::Segmented(info) => Ok(Response::new(single(Part::Segmented(info.into())))),
-        }
-    }
-
-    async fn mount_blob(
-        &self,
-        request: Request<v1::MountBlobRequest>,
-    ) -> RpcResult<v1::MountBlobResponse> {
-        let asked = request.into_inner();
-        let (repository, digest) =
-            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
-        let from = parse_optional("source of the mount", asked.from.as_deref())?;
-        let cx = required("context", asked.context)?;
-        let mounted = self
-            .registry
-            .mount_blob(&cx, &repository, &digest, from.as_ref())
-            .await
-            .map_err(|error| refusal(&error))?;
-        Ok(Response::new(v1::MountBlobResponse { mounted }))
-    }
-
-    async fn delete_blob(
-        &self,
-        request: Request<v1::DeleteBlobRequest>,
-    ) -> RpcResult<v1::DeleteBlobResponse> {
-        let asked = request.into_inner();
-        let (repository, digest) =
-            (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
-        let cx = required("context", asked.context)?;
-        self.registry
-            .delete_blob(&cx, &repository, &digest)
-            .await
-            .map_err(|error| refusal(&error))?;
-        Ok(Response::new(v1::DeleteBlobResponse {}))
-    }
-}
-
 impl GrpcRegistry {
+    /// Returns the messages with the requested blob or its location.
+    pub(crate) async fn stream_blob(
+        &self,
+        asked: v1::ReadBlobRequest,
+    ) -> Result<ResponseStream<v1::ReadBlobResponse>, Refusal> {
+        Ok(match self.fetch(asked).await?.0 {
+            FetchedBlob::Here(body) => messages(body),
+            FetchedBlob::Elsewhere(url) => {
+                single(Part::Elsewhere(v1::BlobElsewhere { url: url.as_str().to_owned() }))
+            }
+            FetchedBlob::Segmented(info) => single(Part::Segmented(info.into())),
+        })
+    }
+
     /// Returns the requested blob or its URL, and the range to send.
     pub(crate) async fn fetch(
         &self,

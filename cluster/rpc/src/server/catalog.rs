@@ -1,53 +1,25 @@
-//! The server for lists.
+//! Streams a result page of referrers.
 
 use futures::{StreamExt as _, stream};
 use prost::Message as _;
-use tonic::{Request, Response};
 use zot_contract::ListPage;
 use zot_oci::Descriptor;
 use zot_proto::{
     convert::{parse, required},
-    v1::{self, catalog_service_server::CatalogService},
+    v1,
 };
 
 use super::{GrpcRegistry, ResponseStream};
 use crate::{
     PIECE_BYTES_MAX,
-    status::{RpcResult, refusal},
+    status::{Refusal, refusal},
 };
 
-#[tonic::async_trait]
-impl CatalogService for GrpcRegistry {
-    type ListReferrersStream = ResponseStream<v1::ReferrersPart>;
-
-    async fn list_repositories(
+impl GrpcRegistry {
+    pub(crate) async fn stream_referrers(
         &self,
-        request: Request<v1::ListRepositoriesRequest>,
-    ) -> RpcResult<v1::Page> {
-        let asked = request.into_inner();
-        let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
-        let page =
-            self.registry.list_repositories(&cx, &page).await.map_err(|error| refusal(&error))?;
-        Ok(Response::new(page.into()))
-    }
-
-    async fn list_tags(&self, request: Request<v1::ListTagsRequest>) -> RpcResult<v1::Page> {
-        let asked = request.into_inner();
-        let repository = parse("repository", &asked.repository)?;
-        let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
-        let page = self
-            .registry
-            .list_tags(&cx, &repository, &page)
-            .await
-            .map_err(|error| refusal(&error))?;
-        Ok(Response::new(page.into()))
-    }
-
-    async fn list_referrers(
-        &self,
-        request: Request<v1::ListReferrersRequest>,
-    ) -> RpcResult<Self::ListReferrersStream> {
-        let asked = request.into_inner();
+        asked: v1::ListReferrersRequest,
+    ) -> Result<ResponseStream<v1::ReferrersPart>, Refusal> {
         let (repository, subject) =
             (parse("repository", &asked.repository)?, parse("subject", &asked.subject)?);
         let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
@@ -56,7 +28,7 @@ impl CatalogService for GrpcRegistry {
             .list_referrers(&cx, &repository, &subject, &page)
             .await
             .map_err(|error| refusal(&error))?;
-        Ok(Response::new(stream::iter(parts(page).into_iter().map(Ok)).boxed()))
+        Ok(stream::iter(parts(page).into_iter().map(Ok)).boxed())
     }
 }
 

@@ -1,14 +1,9 @@
 //! Serves a registry and a node's part of the cluster.
 
-mod admin;
 mod blobs;
 mod catalog;
 mod cluster;
-mod images;
-mod manifests;
-mod projects;
 mod uploads;
-mod users;
 
 use std::sync::Arc;
 
@@ -30,7 +25,7 @@ use crate::{ClusterPlane, MESSAGE_BYTES_MAX, status::Refusal};
 pub(crate) use self::cluster::VIEW_REPEATED_EVERY;
 
 /// The response stream of a call.
-type ResponseStream<T> = BoxStream<'static, Result<T, Refusal>>;
+pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, Refusal>>;
 
 /// The services of the internal plane.
 #[derive(Clone)]

@@ -1,4 +1,4 @@
-//! The server for uploads. A body is complete only with its end marker, and truncated otherwise.
+//! Receives chunks of uploads. A body is complete only with its end marker.
 
 use std::time::Duration;
 
@@ -8,14 +8,11 @@ use futures::{
     stream::{self, BoxStream},
 };
 use tokio::time::timeout;
-use tonic::{Request, Response, Streaming};
+use tonic::{Response, Streaming};
 use zot_contract::{BoxError, UploadChunk};
 use zot_proto::{
     convert::{ChunkHeader, MalformedMessage, parse, required},
-    v1::{
-        self, append_upload_request, body_part::Part, finish_upload_request,
-        upload_service_server::UploadService,
-    },
+    v1::{self, append_upload_request, body_part::Part, finish_upload_request},
 };
 
 use super::GrpcRegistry;
@@ -26,45 +23,11 @@ use crate::status::{Refusal, RpcResult, cause, refusal};
 /// that live and do neither send nor give up, for they keep other writers out.
 const BODY_IDLE_MAX: Duration = Duration::from_secs(300);
 
-#[tonic::async_trait]
-impl UploadService for GrpcRegistry {
-    async fn open_upload(
+impl GrpcRegistry {
+    pub(crate) async fn receive_chunk(
         &self,
-        request: Request<v1::OpenUploadRequest>,
-    ) -> RpcResult<v1::OpenUploadResponse> {
-        let asked = request.into_inner();
-        let (repository, algorithm) =
-            (parse("repository", &asked.repository)?, parse("algorithm", &asked.algorithm)?);
-        let cx = required("context", asked.context)?;
-        let upload = self
-            .registry
-            .open_upload(&cx, &repository, algorithm)
-            .await
-            .map_err(|error| refusal(&error))?;
-        Ok(Response::new(v1::OpenUploadResponse { upload: upload.to_string() }))
-    }
-
-    async fn upload_status(
-        &self,
-        request: Request<v1::UploadStatusRequest>,
+        mut messages: Streaming<v1::AppendUploadRequest>,
     ) -> RpcResult<v1::UploadStatusResponse> {
-        let asked = request.into_inner();
-        let (repository, upload) =
-            (parse("repository", &asked.repository)?, parse("upload", &asked.upload)?);
-        let cx = required("context", asked.context)?;
-        let status = self
-            .registry
-            .upload_status(&cx, &repository, upload)
-            .await
-            .map_err(|error| refusal(&error))?;
-        Ok(Response::new(status.into()))
-    }
-
-    async fn append_upload(
-        &self,
-        request: Request<Streaming<v1::AppendUploadRequest>>,
-    ) -> RpcResult<v1::UploadStatusResponse> {
-        let mut messages = request.into_inner();
         let header = match messages.message().await?.and_then(|message| message.part) {
             Some(append_upload_request::Part::Header(header)) => ChunkHeader::try_from(header)?,
             _ => return Err(MalformedMessage::Order { expected: "the header of a chunk" }.into()),
@@ -75,11 +38,10 @@ impl UploadService for GrpcRegistry {
         Ok(Response::new(appended.map_err(|error| refusal(&error))?.into()))
     }
 
-    async fn finish_upload(
+    pub(crate) async fn receive_last_chunk(
         &self,
-        request: Request<Streaming<v1::FinishUploadRequest>>,
+        mut messages: Streaming<v1::FinishUploadRequest>,
     ) -> RpcResult<v1::FinishUploadResponse> {
-        let mut messages = request.into_inner();
         let (header, digest): (ChunkHeader, _) =
             match messages.message().await?.and_then(|message| message.part) {
                 Some(finish_upload_request::Part::Header(finish)) => {
@@ -98,21 +60,6 @@ impl UploadService for GrpcRegistry {
             .await;
         finished.map_err(|error| refusal(&error))?;
         Ok(Response::new(v1::FinishUploadResponse {}))
-    }
-
-    async fn cancel_upload(
-        &self,
-        request: Request<v1::CancelUploadRequest>,
-    ) -> RpcResult<v1::CancelUploadResponse> {
-        let asked = request.into_inner();
-        let (repository, upload) =
-            (parse("repository", &asked.repository)?, parse("upload", &asked.upload)?);
-        let cx = required("context", asked.context)?;
-        self.registry
-            .cancel_upload(&cx, &repository, upload)
-            .await
-            .map_err(|error| refusal(&error))?;
-        Ok(Response::new(v1::CancelUploadResponse {}))
     }
 }
 
