@@ -1,13 +1,18 @@
 //! The command line. Commands that zot has too have the same arguments.
 
-use std::path::PathBuf;
+use std::{env, path::PathBuf};
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use zot_config::ClientVariables;
 use zot_process::{ReferenceCommand, VerifyArguments};
 use zot_project_commands::ManagementCommand;
 
 use crate::{
-    cluster, control, help,
+    control::{
+        self,
+        target::{is_remote, without_config},
+    },
+    help,
     mirror_config::MirrorArguments,
     setup::{InitArguments, ServeFlags},
     users::UserCommand,
@@ -22,6 +27,18 @@ pub(crate) struct ZotArguments {
     pub(crate) version: bool,
     #[command(subcommand)]
     pub(crate) command: Option<ZotCommand>,
+}
+
+impl ZotArguments {
+    /// Parses the arguments of this process.
+    pub(crate) fn of_process() -> Result<Self, clap::Error> {
+        let arguments: Vec<_> = env::args_os().collect();
+        let mut program = Self::command();
+        if is_remote(&arguments, ClientVariables::of_process().registry.is_some()) {
+            program = without_config(program);
+        }
+        Self::from_arg_matches(&program.try_get_matches_from(arguments)?)
+    }
 }
 
 /// The commands.
@@ -58,7 +75,7 @@ pub(crate) enum ZotCommand {
     /// Show the nodes of a cluster, and add, drain or remove them.
     Cluster {
         #[command(subcommand)]
-        command: cluster::ClusterCommand,
+        command: control::cluster::ClusterCommand,
     },
     /// Delete the metadata and rebuild it from the image layouts in the storage. Stop the registry
     /// first.
@@ -121,7 +138,7 @@ pub(crate) enum ZotCommand {
     },
     /// Verify all stored content, and show which images are damaged. Works whether the registry is
     /// running or stopped.
-    Scrub(control::ControlArguments),
+    Scrub(control::target::TargetArguments),
     /// Show the status of the pull-through cache and scheduled sync, or sync images now.
     Sync {
         #[command(subcommand)]
@@ -148,13 +165,12 @@ pub(crate) enum ZotCommand {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]
     fn the_command_line_is_well_formed() {
         ZotArguments::command().debug_assert();
+        without_config(ZotArguments::command()).debug_assert();
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! The all-in-one registry: one process, one command, one configuration file.
 
-mod cluster;
 mod command;
 mod control;
 mod distribution_command;
@@ -22,7 +21,7 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 
 use command::{ZotArguments, ZotCommand};
 use zot_config::Config;
@@ -49,7 +48,7 @@ fn main() -> ExitCode {
 }
 
 fn run_program() -> ExitCode {
-    let arguments = match ZotArguments::try_parse() {
+    let arguments = match ZotArguments::of_process() {
         Ok(arguments) => arguments,
         Err(error) => return output::usage(&error),
     };
@@ -70,7 +69,7 @@ fn run_program() -> ExitCode {
         Some(ZotCommand::Ready { config }) => {
             zot_process::ready(&config, async |config| zot_gateway::ready(&config.http).await)
         }
-        Some(ZotCommand::Cluster { command }) => cluster::run(command),
+        Some(ZotCommand::Cluster { command }) => control::cluster::run(command),
         Some(ZotCommand::Rebuild { config }) => rebuild::rebuild(&config),
         Some(ZotCommand::Downgrade { config }) => downgrade::downgrade(&config),
         Some(ZotCommand::Pair { config }) => pair::pair(&config),

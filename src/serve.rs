@@ -7,7 +7,9 @@ use anyhow::Context as _;
 use futures::FutureExt as _;
 use zot_config::cluster::ClusterConfig;
 use zot_gateway::{GatewayServer, ServedRegistry, StorageOverview, cluster_registry::OwnNode};
-use zot_node::{ClusteredNode, RepositoryOwnership, StartingPlane, StorageNode};
+use zot_node::{
+    ClusteredNode, NodeAdministration, RepositoryOwnership, StartingPlane, StorageNode,
+};
 use zot_process::{ServerProcess, ServerProgram, ShutdownStep};
 use zot_runtime::schedule::StandaloneRoles;
 
@@ -84,6 +86,7 @@ async fn serve_clients(
     let described = Arc::clone(node);
     let served = ServedRegistry {
         registry: node.registry_for_others(),
+        nodes: Arc::new(NodeAdministration::new(node, Arc::new(StandaloneRoles))),
         changes: Box::new(node.changes()),
         lacks: Box::new(|| None),
         storage_overview: Arc::new(move || {

@@ -33,6 +33,7 @@ use zot_search::{ImageSearch, RegistryCallScope, SearchedRegistry};
 use zot_trust::SignatureVerifier;
 
 use crate::{
+    administration::GatewayAdministration,
     announcement::Announcement,
     audit_reports::report_changes,
     cluster_registry::{ClusterOptions, ClusterRegistry, OwnNode, RedisMemory, ViewMemory},
@@ -167,7 +168,7 @@ impl GatewayServer {
         process: &ServerProcess,
         served: ServedRegistry,
     ) -> anyhow::Result<()> {
-        let ServedRegistry { registry, changes, lacks, storage_overview } = served;
+        let ServedRegistry { registry, changes, lacks, storage_overview, nodes } = served;
         self.is_doing("loading authentication and access control");
         let claims = sealer(process)?;
         let (logins, renew) = (Arc::new(MemoryStore::of_logins()), Arc::default());
@@ -195,7 +196,10 @@ impl GatewayServer {
         let signatures = signatures(process, &registry, claims.clone(), Arc::new(verifier()?));
         let registry = finder.as_ref().map_or(registry, |finder| finder.search.observed_registry());
         let access = ArcSwap::from_pointee(access);
+        let administration =
+            GatewayAdministration::new(process.configurations(), Arc::clone(&registry), nodes);
         let opened = GatewayServices {
+            administration: Arc::new(administration),
             registry,
             finder,
             signatures,

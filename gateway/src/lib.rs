@@ -9,12 +9,14 @@
 //! | `http/context/` | the context that every handler receives |
 //! | `http/request/`, `http/response/` | helpers that handlers share |
 //! | `http/error/` | maps errors to statuses |
+//! | `administration/` | executes the operations of `zot-admin`, or passes them to the nodes |
 //! | `pull_rules/` | enforces pull policies |
 //! | `cluster_registry/` | presents a cluster as one registry; start with its `routing.rs` |
 //! | `cluster_registry/segments/` | reads large blobs from all nodes |
 //! | `response_cache/` | the gateway's part of the metadata cache |
 //! | `audit_reports.rs` | reports clients' changes to the nodes, for the web UI of every gateway |
 
+mod administration;
 mod announcement;
 mod audit_reports;
 pub mod cluster_registry;
@@ -35,9 +37,10 @@ pub mod server;
 mod signature_verifier;
 mod zero_copy_queue;
 
+pub use administration::{ClusterMembership, check_rules};
 pub use configuration::{InvalidOption, check, check_logins};
 pub use gateway_server::{GatewayServer, cluster, served_cluster};
-pub use named_nodes::{check_nodes, reach_cluster, remembered_nodes};
+pub use named_nodes::{check_nodes, reach_cluster};
 pub use program::run_program;
 pub use ready::ready;
 pub use served_registry::{ServedRegistry, StorageOverviewSource};

@@ -79,7 +79,7 @@ async fn lost_nodes(cluster: &ClusterConfig) -> anyhow::Result<Option<LostNodes>
 /// Returns the addresses of members that gateways with the same configuration have found last. For
 /// commands that find no configured node.
 #[boxed]
-pub async fn remembered_nodes(cluster: &ClusterConfig) -> anyhow::Result<Vec<String>> {
+pub(crate) async fn remembered_nodes(cluster: &ClusterConfig) -> anyhow::Result<Vec<String>> {
     let Some(memory) = memory(cluster, claim_keys(cluster)?).context("read cluster.redis")? else {
         return Ok(Vec::new());
     };

@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use futures::{future::BoxFuture, stream::BoxStream};
+use zot_admin::Administration;
 use zot_contract::{Registry, RegistryChanges};
 use zot_pages::StorageOverview;
 
@@ -21,12 +22,15 @@ pub struct ServedRegistry {
     pub lacks: Lacks,
     /// Describes the processes that store its images.
     pub storage_overview: StorageOverviewSource,
+    /// Executes administrative operations on these processes.
+    pub nodes: Arc<dyn Administration>,
 }
 
 impl From<ClusterRegistry> for ServedRegistry {
     fn from(cluster: ClusterRegistry) -> Self {
         let (followed, asked, overseen) = (cluster.clone(), cluster.clone(), cluster.clone());
         Self {
+            nodes: Arc::new(cluster.clone()),
             registry: Arc::new(cluster),
             changes: Box::new(move || followed.changes()),
             lacks: Box::new(move || asked.lacks()),

@@ -109,9 +109,7 @@ pub(crate) fn run(arguments: BackupArguments) -> ExitCode {
 }
 
 fn work<T>(
-    work: impl AsyncFnOnce(
-        &mut (dyn FnMut(zot_node::admin::AdminEvent) + Send),
-    ) -> anyhow::Result<T>,
+    work: impl AsyncFnOnce(&mut (dyn FnMut(zot_node::admin::AdminEvent) + Send)) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     watch(work, drop)?
 }

@@ -7,11 +7,11 @@ use std::{
 };
 
 use clap::Subcommand;
-use zot_node::admin::{CollectedRepository, AdminOperation, PlannedContent};
+use zot_admin::{AdminOperation, CollectedRepository, PlannedContent};
 use zot_process::table::align;
 use zot_timing::since_epoch;
 
-use super::ControlArguments;
+use super::target::TargetArguments;
 use crate::readable::{count, duration, size};
 
 /// The commands on garbage.
@@ -19,23 +19,27 @@ use crate::readable::{count, duration, size};
 pub(crate) enum GarbageCommand {
     /// Show what garbage collection will remove from each repository, now and later, and the space
     /// that it frees. Changes nothing.
-    Plan(ControlArguments),
+    Plan(TargetArguments),
     /// Run garbage collection on all repositories now, at any time of day.
-    Run(ControlArguments),
+    Run {
+        #[command(flatten)]
+        control: TargetArguments,
+        /// Show what would be removed, like `zot gc plan`, and change nothing.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 /// Runs a command.
 pub(crate) fn run(command: GarbageCommand) -> ExitCode {
     match command {
-        GarbageCommand::Plan(arguments) => {
-            super::run(&arguments, &AdminOperation::PlanCollection, |planned| {
+        GarbageCommand::Plan(control) | GarbageCommand::Run { control, dry_run: true } => {
+            super::run(&control, &AdminOperation::PlanCollection, |planned| {
                 draw_plan(planned, SystemTime::now())
             })
         }
-        GarbageCommand::Run(arguments) => {
-            super::run(&arguments, &AdminOperation::CollectGarbage, |collected| {
-                draw_run(&collected)
-            })
+        GarbageCommand::Run { control, dry_run: false } => {
+            super::run(&control, &AdminOperation::CollectGarbage, |collected| draw_run(&collected))
         }
     }
 }

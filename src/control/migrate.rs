@@ -10,16 +10,14 @@ use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use zot_admin::{AdminOperation, ReleaseRequest, ReleaseSubject};
 use zot_config::{
     Config, Secret,
     extensions::{CredentialHelper, SyncRegistry},
 };
 use zot_graph::{FindingKind, MigrationReport};
 use zot_migration::{MigrationSelection, MigrationSource};
-use zot_node::admin::{
-    AdminOperation, ReleaseRequest, ReleaseSubject, ReleasedContent, create_stores,
-    survey_distribution,
-};
+use zot_node::admin::{ReleasedContent, create_stores, survey_distribution};
 use zot_oci::RepositoryName;
 use zot_process::output;
 use zot_runtime::telemetry::LogGuard;
@@ -207,13 +205,14 @@ fn release(arguments: &MigrateArguments, protection: ReleasedProtection) -> Exit
         is_forced: arguments.force,
         is_source_stopped: arguments.source_stopped,
     };
-    super::run(
-        &arguments.control,
-        &AdminOperation::ReleaseAdopted(request),
-        |all: Vec<ReleasedContent>| {
-            all.iter().map(|released| draw_release(request, released)).collect()
-        },
-    )
+    let Some((config, logs)) = output::begin_to_print(&arguments.control.config) else {
+        return ExitCode::FAILURE;
+    };
+    let released = run_request(&config, &AdminOperation::ReleaseAdopted(request), logs.as_ref());
+    let draw = |all: Vec<ReleasedContent>| {
+        all.iter().map(|released| draw_release(request, released)).collect()
+    };
+    print(arguments.control.json, released, draw, |_| true)
 }
 
 fn counted(number: u64, thing: &str) -> String {

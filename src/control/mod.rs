@@ -1,7 +1,9 @@
-//! Commands that act on the stores: runs them, shows their progress on a terminal, and prints the
-//! result.
+//! The administrative commands: runs their operations, shows the progress on a terminal, and prints
+//! the result.
 
 pub(crate) mod backup;
+pub(crate) mod cluster;
+mod cluster_table;
 pub(crate) mod export;
 pub(crate) mod garbage;
 pub(crate) mod import;
@@ -15,6 +17,7 @@ pub(crate) mod scan;
 pub(crate) mod scrub;
 pub(crate) mod sync;
 pub(crate) mod tags;
+pub(crate) mod target;
 pub(crate) mod verify_feature;
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -24,18 +27,21 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use zot_admin::{AdminEvent, AdminOperation, AdminProgress};
 use zot_config::Config;
-use zot_node::admin::{AdminProgress, AdminOperation, AdminEvent, check_owners};
+use zot_node::admin::check_owners;
 use zot_process::{escape, output};
+use zot_project_commands::{ApiClient, ConnectionArguments};
 use zot_runtime::telemetry::{AuditLog, LogGuard};
 
+use self::target::TargetArguments;
 use crate::{progress::StepTime, readable};
 
-/// The arguments of all commands on the stores.
+/// The arguments of commands that need the configuration file.
 #[derive(Debug, Args)]
 pub(crate) struct ControlArguments {
     /// The configuration file that the registry was started with.
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "CONFIG")]
     config: PathBuf,
     /// Print JSON instead of text.
     #[arg(long)]
@@ -44,7 +50,7 @@ pub(crate) struct ControlArguments {
 
 /// Has a request executed and prints its result: as JSON, or the way `draw` shows it to people.
 pub(crate) fn run<T: DeserializeOwned>(
-    arguments: &ControlArguments,
+    arguments: &TargetArguments,
     request: &AdminOperation,
     draw: impl FnOnce(Vec<T>) -> String,
 ) -> ExitCode {
@@ -53,15 +59,17 @@ pub(crate) fn run<T: DeserializeOwned>(
 
 /// Like [`run`], but fails after it has printed a result that is not good.
 fn run_judged<T: DeserializeOwned>(
-    arguments: &ControlArguments,
+    arguments: &TargetArguments,
     request: &AdminOperation,
     draw: impl FnOnce(Vec<T>) -> String,
     is_good: impl FnOnce(&[Value]) -> bool,
 ) -> ExitCode {
-    let Some((config, logs)) = output::begin_to_print(&arguments.config) else {
-        return ExitCode::FAILURE;
+    let json = arguments.connection.json;
+    let Some(path) = &arguments.config else {
+        return print(json, run_remotely(&arguments.connection, request), draw, is_good);
     };
-    print(arguments.json, run_request(&config, request, logs.as_ref()), draw, is_good)
+    let Some((config, logs)) = output::begin_to_print(path) else { return ExitCode::FAILURE };
+    print(json, run_request(&config, request, logs.as_ref()), draw, is_good)
 }
 
 /// Prints a result, or the reason why there is none. Fails if it is not good.
@@ -101,21 +109,6 @@ fn escaped(value: Value) -> Value {
     }
 }
 
-/// Returns whether a request changes the stores.
-fn is_change(request: &AdminOperation) -> bool {
-    matches!(
-        request,
-        AdminOperation::CollectGarbage
-            | AdminOperation::ConfirmRetention { .. }
-            | AdminOperation::AcceptImages { .. }
-            | AdminOperation::RestoreTag { .. }
-            | AdminOperation::RestoreTags { .. }
-            | AdminOperation::Restore(_)
-            | AdminOperation::Migrate
-            | AdminOperation::ReleaseAdopted(_)
-    )
-}
-
 /// Opens the audit log for what the command changes itself, because no registry runs, or because
 /// several share the stores.
 fn audit(config: &Config, logs: &LogGuard) -> anyhow::Result<Option<AuditLog>> {
@@ -128,13 +121,32 @@ fn audit(config: &Config, logs: &LogGuard) -> anyhow::Result<Option<AuditLog>> {
     Ok(audit)
 }
 
-/// Has a request executed, and returns the parts of its result.
+/// Runs an operation through the management API, and returns the parts of its result.
+fn run_remotely(
+    connection: &ConnectionArguments,
+    operation: &AdminOperation,
+) -> anyhow::Result<Vec<Value>> {
+    let client = ApiClient::connect(connection)?;
+    if operation.is_change() {
+        output::print_stderr(format_args!("registry: {}", client.base));
+    }
+    let mut items = Vec::new();
+    watch(async |take| client.run_operation(operation, take).await, |item| items.push(item))??;
+    Ok(items)
+}
+
+/// Runs an operation with a configuration, and returns the parts of its result.
 fn run_request(
     config: &Config,
     request: &AdminOperation,
     logs: Option<&LogGuard>,
 ) -> anyhow::Result<Vec<Value>> {
-    let _audit = logs.filter(|_| is_change(request)).map(|logs| audit(config, logs)).transpose()?;
+    if matches!(request, AdminOperation::CheckRules { .. } | AdminOperation::ListRefusedImages) {
+        let check = async |registry| zot_gateway::check_rules(config, registry, request).await;
+        return watch(async |take| registry::with_registry(config, take, check).await, drop)?;
+    }
+    let _audit =
+        logs.filter(|_| request.is_change()).map(|logs| audit(config, logs)).transpose()?;
     let mut items = Vec::new();
     watch(
         async |take| zot_node::admin::send_request(config, request, take).await,
@@ -153,13 +165,9 @@ fn watch<T>(
     bar.enable_steady_tick(Duration::from_millis(100));
     let mut take = |answer| match answer {
         AdminEvent::Item(item) => take_item(item),
-        AdminEvent::Progress(progress) if bar.is_hidden() => {
-            print_progress(&mut step, progress)
-        }
+        AdminEvent::Progress(progress) if bar.is_hidden() => print_progress(&mut step, progress),
         AdminEvent::Progress(progress) => show(&bar, progress),
-        AdminEvent::Remark(remark) => {
-            bar.suspend(|| output::print_stderr(escape::line(&remark)))
-        }
+        AdminEvent::Remark(remark) => bar.suspend(|| output::print_stderr(escape::line(&remark))),
     };
     let outcome = runtime.block_on(work(&mut take));
     bar.finish_and_clear();

@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
+use zot_admin::{AdminEvent, AdminProgress};
 use zot_archive::{ArchiveProgress, RegistryAccess};
 use zot_config::Config;
 use zot_contract::Registry;
-use zot_node::admin::{AdminProgress, AdminEvent};
 use zot_runtime::tasks::BackgroundTasks;
 
 /// Lets `work` use the registry of a configuration: that of the cluster, or that of this host.
@@ -35,11 +35,7 @@ pub(super) fn with_archive_access<T>(
             }
         };
         let progress = move |doing: &'static str, done, all| {
-            on_response(AdminEvent::Progress(AdminProgress {
-                doing: doing.to_owned(),
-                done,
-                all,
-            }));
+            on_response(AdminEvent::Progress(AdminProgress { doing: doing.to_owned(), done, all }));
         };
         let work = async |registry| work(RegistryAccess::new(registry, keys), &progress).await;
         with_registry(config, &mut on_response, work).await

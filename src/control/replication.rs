@@ -3,18 +3,18 @@
 use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
-use zot_node::admin::{AdminOperation, ReplicationLine};
+use zot_admin::{AdminOperation, ReplicationLine};
 use zot_process::table::align;
 
-use super::ControlArguments;
+use super::target::TargetArguments;
 use crate::readable::ago;
 
 /// The commands on replication.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReplicationCommand {
     /// Show pending changes and failures for each site and target. Exits with 1 if anything fails.
-    /// Needs a running registry; in a cluster, each node shows its repositories.
-    Status(ControlArguments),
+    /// Needs a running registry; with a configuration file, a node shows only its own repositories.
+    Status(TargetArguments),
 }
 
 /// Runs a command.

@@ -4,9 +4,8 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use serde_json::Value;
-use zot_node::admin::{
-    AdminOperation, RegistryOrigin, RestoreRequest, RestoredRepository, TextValue,
-};
+use zot_admin::{AdminOperation, RestoreRequest};
+use zot_node::admin::{RestoredRepository, registry_origin};
 use zot_oci::RepositoryName;
 use zot_process::{output, table::align};
 
@@ -43,14 +42,14 @@ pub(crate) fn run(arguments: RestoreArguments) -> ExitCode {
         return ExitCode::FAILURE;
     };
     let restored = place(&directory).and_then(|place| {
-        let registry = watch(async |_| RegistryOrigin::of(&config).await, drop)?;
+        let registry = watch(async |_| registry_origin(&config).await, drop)?;
         let request = RestoreRequest {
             backup: from,
-            repositories: repositories.into_iter().map(TextValue).collect(),
+            repositories,
             replaces_tags: replace_tags,
             is_dry_run: dry_run,
             registry: Some(registry.map_err(anyhow::Error::from_boxed)?),
-            ..RestoreRequest::new(&place)
+            directory: place.path().to_owned(),
         };
         run_request(&config, &AdminOperation::Restore(request), logs.as_ref())
     });

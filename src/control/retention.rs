@@ -7,12 +7,12 @@ use std::{
 };
 
 use clap::Subcommand;
+use zot_admin::{AdminOperation, ConfirmedRetention, DecidedTag};
 use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
-use zot_node::admin::{ConfirmedRetention, AdminOperation, DecidedTag, TextValue};
 use zot_oci::RepositoryName;
 use zot_process::table::align;
 
-use super::ControlArguments;
+use super::target::TargetArguments;
 use crate::readable::{ago, count, date, duration, size};
 
 /// The characters of a digest that are shown, with its algorithm.
@@ -24,7 +24,7 @@ pub(crate) enum RetentionCommand {
     /// Show which tags the next garbage collection run keeps and removes, and why. Changes nothing.
     Plan {
         #[command(flatten)]
-        control: ControlArguments,
+        control: TargetArguments,
         /// Show only this repository.
         repository: Option<RepositoryName>,
     },
@@ -32,22 +32,25 @@ pub(crate) enum RetentionCommand {
     /// removes.
     Confirm {
         #[command(flatten)]
-        control: ControlArguments,
+        control: TargetArguments,
         /// Confirm the policy for this repository only.
         repository: Option<RepositoryName>,
+        /// Show what is held, like `zot retention plan`, and confirm nothing.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
 /// Runs a command.
 pub(crate) fn run(command: RetentionCommand) -> ExitCode {
     match command {
-        RetentionCommand::Plan { control, repository } => {
-            let request = AdminOperation::PlanRetention { repository: repository.map(TextValue) };
+        RetentionCommand::Plan { control, repository }
+        | RetentionCommand::Confirm { control, repository, dry_run: true } => {
+            let request = AdminOperation::PlanRetention { repository };
             super::run(&control, &request, |decided| draw(&decided, SystemTime::now()))
         }
-        RetentionCommand::Confirm { control, repository } => {
-            let request =
-                AdminOperation::ConfirmRetention { repository: repository.map(TextValue) };
+        RetentionCommand::Confirm { control, repository, dry_run: false } => {
+            let request = AdminOperation::ConfirmRetention { repository };
             super::run(&control, &request, |confirmed: Vec<ConfirmedRetention>| {
                 draw_confirmed(&confirmed)
             })

@@ -1,89 +1,57 @@
 //! `zot rules`: shows which images the pull policies in `http.accessControl` allow, and why.
 
-use std::{process::ExitCode, str::FromStr, time::SystemTime};
+use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
-use serde::Serialize;
 use serde_json::Value;
-use zot_gateway::pull_rules::{CheckedRule, PullRuleReport, RefusedImage};
-use zot_oci::{ManifestReference, RepositoryName};
-use zot_process::{output, table::align};
+use zot_admin::{AdminOperation, CheckedRule, ImageReference, RefusedImage};
+use zot_contract::BoxError;
+use zot_process::table::align;
 
-use super::{ControlArguments, registry::with_registry};
+use super::target::TargetArguments;
 use crate::readable::ago;
 
 /// The commands on pull policies.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RulesCommand {
-    /// Check an image against the pull policies in this file, and show the reasons. Fails if one
-    /// refuses it. The registry need not use the file yet, so you can try out policies.
+    /// Check an image against the pull policies, and show the reasons. Fails if one refuses it. The
+    /// registry need not use the configuration file yet, so you can try out policies.
     Check {
         #[command(flatten)]
-        control: ControlArguments,
+        control: TargetArguments,
         /// The image, by tag or digest; without either, the one tagged `latest`.
-        #[arg(value_name = "REPOSITORY[:TAG]")]
-        image: NamedImage,
+        #[arg(value_name = "REPOSITORY[:TAG]", value_parser = image_or_latest)]
+        image: ImageReference,
     },
     /// List the images that users have pulled and that pull policies now refuse, because of a new
     /// vulnerability or a removed key.
-    Refused(ControlArguments),
+    Refused(TargetArguments),
 }
 
-/// An image as users write it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NamedImage {
-    repository: RepositoryName,
-    reference: ManifestReference,
-}
-
-impl FromStr for NamedImage {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (repository, reference) =
-            text.split_once('@').or_else(|| text.split_once(':')).unwrap_or((text, "latest"));
-        let invalid = |error: &dyn ToString| error.to_string();
-        Ok(Self {
-            repository: repository.parse().map_err(|error| invalid(&error))?,
-            reference: reference.parse().map_err(|error| invalid(&error))?,
-        })
-    }
+/// Parses an image. Without a tag or a digest, it is the one tagged `latest`.
+fn image_or_latest(text: &str) -> Result<ImageReference, BoxError> {
+    if text.contains(['@', ':']) { text.parse() } else { format!("{text}:latest").parse() }
 }
 
 /// Runs a command.
 pub(crate) fn run(command: RulesCommand) -> ExitCode {
     match command {
         RulesCommand::Check { control, image } => {
-            let work = async |report: PullRuleReport| {
-                report.of_image(&image.repository, &image.reference).await
-            };
+            let ImageReference { repository, reference } = image;
+            let check = AdminOperation::CheckRules { repository, reference };
             let refuses = |rule: &Value| rule["refused"] == true && rule["dryRun"] == false;
-            report(&control, work, |rules| draw(&rules), |rules| !rules.iter().any(refuses))
+            super::run_judged(
+                &control,
+                &check,
+                |rules| draw(&rules),
+                |rules| !rules.iter().any(refuses),
+            )
         }
         RulesCommand::Refused(control) => {
             let draw = |images: Vec<RefusedImage>| draw_refused(&images, SystemTime::now());
-            report(&control, async |report| report.refused().await, draw, |_| true)
+            super::run(&control, &AdminOperation::ListRefusedImages, draw)
         }
     }
-}
-
-/// Has the rules of a file judge images, and prints the result.
-fn report<T: Serialize + serde::de::DeserializeOwned + Send>(
-    arguments: &ControlArguments,
-    work: impl AsyncFnOnce(PullRuleReport) -> anyhow::Result<Vec<T>>,
-    draw: impl FnOnce(Vec<T>) -> String,
-    is_good: impl FnOnce(&[Value]) -> bool,
-) -> ExitCode {
-    let Some((config, _logs)) = output::begin_to_print(&arguments.config) else {
-        return ExitCode::FAILURE;
-    };
-    let work = async |registry| work(PullRuleReport::new(&config, registry)?).await;
-    let found = super::watch(async |take| with_registry(&config, take, work).await, |_| {});
-    let items = found.flatten().and_then(|found| {
-        let items = found.iter().map(serde_json::to_value);
-        Ok(items.collect::<Result<Vec<Value>, _>>()?)
-    });
-    super::print(arguments.json, items, draw, is_good)
 }
 
 fn draw(rules: &[CheckedRule]) -> String {
@@ -172,8 +140,11 @@ app:v1  3 h ago  bob  vulnerabilities  CVE-2026-1
 
     #[test]
     fn an_image_has_a_tag_or_a_digest() {
-        let named =
-            |text: &str| text.parse::<NamedImage>().map(|image| image.reference.to_string());
+        let named = |text: &str| {
+            image_or_latest(text)
+                .map(|image| image.reference.to_string())
+                .map_err(|it| it.to_string())
+        };
         let digest = format!("sha256:{}", "0".repeat(64));
         assert_eq!(named("team/app").as_deref(), Ok("latest"));
         assert_eq!(named("team/app:v1").as_deref(), Ok("v1"));

@@ -4,11 +4,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::Value;
-use zot_node::admin::{AdminOperation, FoundVulnerability, ImageName, TextValue};
-use zot_oci::{RepositoryName, Tag};
+use zot_admin::{AdminOperation, FoundVulnerability, ImageName};
 use zot_process::table::align;
 
-use super::{ControlArguments, tags::repository_or_tag};
+use super::target::TargetArguments;
 
 /// The longest title in the table, in characters.
 const TITLE_MAX: usize = 60;
@@ -17,16 +16,15 @@ const TITLE_MAX: usize = 60;
 #[derive(Debug, Args)]
 pub(crate) struct ScanArguments {
     #[command(flatten)]
-    control: ControlArguments,
+    control: TargetArguments,
     /// The image; without a tag, the one tagged `latest`.
-    #[arg(value_name = "REPOSITORY[:TAG]", value_parser = repository_or_tag)]
-    image: (RepositoryName, Option<Tag>),
+    #[arg(value_name = "REPOSITORY[:TAG]")]
+    image: ImageName,
 }
 
 /// Runs the command. Fails if a part of the image could not be scanned.
 pub(crate) fn run(arguments: &ScanArguments) -> ExitCode {
-    let (repository, tag) = arguments.image.clone();
-    let image = ImageName { repository: TextValue(repository), tag: tag.map(TextValue) };
+    let image = arguments.image.clone();
     let is_complete = |found: &[Value]| found.iter().all(|found| found["incomplete"] != true);
     super::run_judged(
         &arguments.control,

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use zot_node::admin::{CheckedImage, AdminOperation};
+use zot_admin::{AdminOperation, CheckedImage};
 use zot_process::table::align;
 
-use super::ControlArguments;
+use super::target::TargetArguments;
 
 /// Runs the command. Fails if an image is damaged, or if its content could not be read.
-pub(crate) fn run(arguments: &ControlArguments) -> ExitCode {
+pub(crate) fn run(arguments: &TargetArguments) -> ExitCode {
     super::run_judged(
         arguments,
         &AdminOperation::Scrub,

@@ -6,36 +6,30 @@ use std::{
 };
 
 use clap::Subcommand;
-use zot_node::admin::{
-    ImageReference, AdminOperation, CopiedRepository, CopyResult, ImageName, TextValue, WaitingTag,
+use zot_admin::{
+    AdminOperation, CopiedRepository, CopyResult, ImageName, ImageReference, WaitingTag,
 };
-use zot_oci::{RepositoryName, Tag};
 use zot_process::table::align;
 
-use super::{ControlArguments, tags::repository_or_tag};
+use super::target::TargetArguments;
 use crate::readable::{ago, count, duration, size};
 
 /// The commands for the pull-through cache and scheduled sync.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SyncCommand {
     /// Show the status of scheduled sync: what is synced, when it is next due, and what failed.
-    /// Needs a running registry; in a cluster, each node shows its repositories.
-    Status(ControlArguments),
+    /// Needs a running registry; with a configuration file, a node shows only its own repositories.
+    Status(TargetArguments),
     /// Sync images now, for example before a rollout.
     Now {
         #[command(flatten)]
-        control: ControlArguments,
+        control: TargetArguments,
         /// Repositories or tags, by their local names. Without any, everything that scheduled sync
         /// covers.
-        #[arg(value_name = "REPOSITORY[:TAG]", value_parser = repository_or_tag)]
-        images: Vec<(RepositoryName, Option<Tag>)>,
+        #[arg(value_name = "REPOSITORY[:TAG]")]
+        images: Vec<ImageName>,
         /// Accept an image that is in `cooldown`, and sync it. May be repeated.
-        #[arg(
-            long,
-            value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST",
-            value_parser = accepted_name,
-            conflicts_with = "images"
-        )]
+        #[arg(long, value_name = "REPOSITORY:TAG|REPOSITORY@DIGEST", conflicts_with = "images")]
         accept: Vec<ImageReference>,
     },
 }
@@ -49,12 +43,8 @@ pub(crate) fn run(command: SyncCommand) -> ExitCode {
             })
         }
         SyncCommand::Now { control, images, accept } => {
-            let images = images.into_iter().map(|(repository, tag)| ImageName {
-                repository: TextValue(repository),
-                tag: tag.map(TextValue),
-            });
             let request = if accept.is_empty() {
-                AdminOperation::CopyImages { images: images.collect() }
+                AdminOperation::CopyImages { images }
             } else {
                 AdminOperation::AcceptImages { images: accept }
             };
@@ -66,18 +56,6 @@ pub(crate) fn run(command: SyncCommand) -> ExitCode {
             )
         }
     }
-}
-
-/// Parses an image as clients pull it from here.
-fn accepted_name(text: &str) -> Result<ImageReference, String> {
-    let (repository, reference) = text.split_once('@').or_else(|| text.split_once(':')).ok_or(
-        "expected a tag or a digest, like `library/alpine:3` or `library/alpine@sha256:…`",
-    )?;
-    let message = |error: &dyn std::fmt::Display| error.to_string();
-    Ok(ImageReference {
-        repository: TextValue(repository.parse().map_err(|error| message(&error))?),
-        reference: TextValue(reference.parse().map_err(|error| message(&error))?),
-    })
 }
 
 fn draw_status(copies: &[CopiedRepository], now: SystemTime) -> String {
@@ -253,10 +231,11 @@ docker.io allows 76 more requests, of 100 in 6 h
     fn an_accepted_image_is_named_by_its_tag_or_digest() {
         let digest = format!("sha256:{}", "a".repeat(64));
         for name in ["a.b/c:v1".to_owned(), format!("a.b/c@{digest}")] {
-            assert_eq!(accepted_name(&name).unwrap().to_string(), name);
+            let ImageReference { repository, reference } = name.parse().unwrap();
+            assert_eq!(format!("{repository}:{reference}"), name.replace('@', ":"));
         }
         for wrong in ["a/b", "A:v1", "a@v1/2", "a:"] {
-            assert!(accepted_name(wrong).is_err(), "{wrong}");
+            assert!(wrong.parse::<ImageReference>().is_err(), "{wrong}");
         }
     }
 

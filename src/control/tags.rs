@@ -4,12 +4,13 @@ use std::{process::ExitCode, time::SystemTime};
 
 use clap::Subcommand;
 use serde_json::Value;
-use zot_node::admin::{AdminOperation, PastTag, RestoredTag, RestoredTagCounts, TextValue};
-use zot_oci::{Digest, RepositoryName, Tag};
+use zot_admin::{AdminOperation, ImageName, RestoredTag, RestoredTagCounts};
+use zot_contract::PastTag;
+use zot_oci::Digest;
 use zot_process::{output, table::align};
 use zot_timing::unix_ms;
 
-use super::ControlArguments;
+use super::target::TargetArguments;
 use crate::readable::{ago, count, date};
 
 /// The advice for tags that cannot be found or restored.
@@ -22,19 +23,19 @@ pub(crate) enum TagsCommand {
     /// Show the manifests that tags pointed to earlier, as long as garbage collection keeps them.
     History {
         #[command(flatten)]
-        control: ControlArguments,
+        control: TargetArguments,
         /// The repository, or one of its tags.
-        #[arg(value_name = "REPOSITORY[:TAG]", value_parser = repository_or_tag)]
-        of: (RepositoryName, Option<Tag>),
+        #[arg(value_name = "REPOSITORY[:TAG]")]
+        of: ImageName,
     },
     /// Restore deleted tags, or an overwritten one.
     Restore {
         #[command(flatten)]
-        control: ControlArguments,
+        control: TargetArguments,
         /// The tag, or a repository for all of its deleted tags. With `--removed-since`, all
         /// repositories if there is none.
-        #[arg(value_name = "REPOSITORY[:TAG]", value_parser = repository_or_tag, required_unless_present = "removed_since")]
-        of: Option<(RepositoryName, Option<Tag>)>,
+        #[arg(value_name = "REPOSITORY[:TAG]", required_unless_present = "removed_since")]
+        of: Option<ImageName>,
         /// The manifest to which the tag should point; by default the one before the current one,
         /// or before the deletion.
         #[arg(long, conflicts_with = "removed_since")]
@@ -49,25 +50,18 @@ pub(crate) enum TagsCommand {
 /// Runs a command.
 pub(crate) fn run(command: TagsCommand) -> ExitCode {
     match command {
-        TagsCommand::History { control, of: (repository, tag) } => {
-            let request = AdminOperation::ListEarlierTags {
-                repository: TextValue(repository),
-                tag: tag.map(TextValue),
-            };
+        TagsCommand::History { control, of: ImageName { repository, tag } } => {
+            let request = AdminOperation::ListEarlierTags { repository, tag };
             super::run(&control, &request, |earlier| draw(&earlier, SystemTime::now()))
         }
         TagsCommand::Restore {
             control,
-            of: Some((repository, Some(tag))),
+            of: Some(ImageName { repository, tag: Some(tag) }),
             digest,
             removed_since: None,
         } => {
             let name = format!("{repository}:{tag}");
-            let request = AdminOperation::RestoreTag {
-                repository: TextValue(repository),
-                tag: TextValue(tag),
-                digest: digest.map(TextValue),
-            };
+            let request = AdminOperation::RestoreTag { repository, tag, digest };
             super::run(&control, &request, |restored: Vec<RestoredTag>| {
                 let text = |RestoredTag { digest, held_until_unix_ms }: &RestoredTag| {
                     format!("{name} points to {digest} again\n") + &held(*held_until_unix_ms)
@@ -75,7 +69,7 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
                 restored.iter().map(text).collect()
             })
         }
-        TagsCommand::Restore { of: Some((_, Some(_))), .. }
+        TagsCommand::Restore { of: Some(ImageName { tag: Some(_), .. }), .. }
         | TagsCommand::Restore { digest: Some(_), .. } => {
             output::print_stderr(
                 "`--digest` is for a single tag, like `apps/web:v1`, and `--removed-since` for a repository or all of them",
@@ -85,7 +79,7 @@ pub(crate) fn run(command: TagsCommand) -> ExitCode {
         TagsCommand::Restore { control, of, removed_since, .. } => {
             let since = removed_since.map(unix_ms);
             let request = AdminOperation::RestoreTags {
-                repository: of.map(|(name, _)| TextValue(name)),
+                repository: of.map(|image| image.repository),
                 removed_since_unix_ms: since,
             };
             let is_complete = |restored: &[Value]| {
@@ -143,19 +137,11 @@ fn draw(earlier: &[PastTag], now: SystemTime) -> String {
         let end = if past.was_deleted { "deleted" } else { "replaced" };
         let pushed = ago(past.pushed_unix_ms, now) + &by(&past.pushed_by);
         let until = format!("{end} {}{}", ago(past.replaced_unix_ms, now), by(&past.replaced_by));
-        [past.tag.clone(), past.digest.clone(), pushed, until]
+        [past.tag.to_string(), past.digest.to_string(), pushed, until]
     }));
     let mut text = String::new();
     align(&mut text, &rows);
     text
-}
-
-/// Parses an argument like `apps/web` or `apps/web:v1`.
-pub(super) fn repository_or_tag(text: &str) -> Result<(RepositoryName, Option<Tag>), String> {
-    let (repository, tag) =
-        text.split_once(':').map_or((text, None), |(repository, tag)| (repository, Some(tag)));
-    let repository = repository.parse().map_err(|error| format!("{error}"))?;
-    Ok((repository, tag.map(str::parse).transpose().map_err(|error| format!("{error}"))?))
 }
 
 /// Parses a point in time, or how long ago it was.
@@ -178,8 +164,8 @@ mod tests {
     #[test]
     fn an_argument_names_a_repository_or_one_of_its_tags() {
         let parsed = |text| {
-            repository_or_tag(text)
-                .map(|(name, tag)| (name.to_string(), tag.map(|tag| tag.to_string())))
+            let image = str::parse::<ImageName>(text).map_err(|error| error.to_string());
+            image.map(|it| (it.repository.to_string(), it.tag.map(|tag| tag.to_string())))
         };
         assert_eq!(parsed("apps/web"), Ok(("apps/web".to_owned(), None)));
         assert_eq!(parsed("apps/web:v1"), Ok(("apps/web".to_owned(), Some("v1".to_owned()))));

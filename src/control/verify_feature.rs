@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use clap::Subcommand;
+use zot_admin::{AdminEvent, AdminOperation, DecidedTag};
 use zot_config::Config;
-use zot_node::admin::{AdminOperation, AdminEvent, DecidedTag};
 use zot_process::output;
 use zot_runtime::shutdown::ShutdownSignals;
 use zot_timing::rfc3339_millis;
@@ -21,7 +21,6 @@ pub(crate) enum VerifyFeature {
     /// Changes nothing.
     Retention {
         /// The configuration file: JSON, YAML or TOML.
-        #[arg(value_name = "FILE")]
         config: PathBuf,
         /// Write the log to this file instead of standard output.
         #[arg(short, long, value_name = "FILE")]

@@ -31,6 +31,7 @@ mod member_registry;
 mod members;
 mod memory;
 mod merge;
+mod operations;
 mod overview;
 mod owner_directory;
 mod quotas;

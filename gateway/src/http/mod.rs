@@ -257,6 +257,7 @@ impl Gateway {
             pull_rules: &opened.pull_rules,
             outages: &self.outages,
             storage_overview: &opened.storage_overview,
+            administration: &opened.administration,
             claims: opened.claims.as_ref(),
             options: &options,
             permit: &permit,

@@ -34,7 +34,7 @@ use self::{
 };
 use crate::signature_verifier::ImageSignatureVerifier;
 
-pub use self::report::{CheckedRule, PullRuleReport, RefusedImage};
+pub(crate) use self::report::PullRuleReport;
 pub(crate) use self::verdicts::LastPass;
 
 /// A repository with pull policies, and how to read from it.

@@ -1,4 +1,4 @@
-//! Applies the configured pull policies to the images of a registry, for the command line.
+//! Applies the configured pull policies to the images of a registry, for `zot rules`.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -7,7 +7,8 @@ use std::{
 
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
-use serde::{Deserialize, Serialize};
+use zot_admin::{CheckedRule, RefusedImage};
+
 use serde_json::Value;
 use zot_auth::{accounts::UserRecordStore, authz::AccessPolicy};
 use zot_cluster::{ClaimSealer, GrantedActions, GrantedRights};
@@ -27,7 +28,7 @@ use crate::{
 };
 
 /// The rules of a configuration, with the registry to whose images they apply.
-pub struct PullRuleReport {
+pub(crate) struct PullRuleReport {
     registry: Arc<dyn Registry>,
     claims: Option<Arc<ClaimSealer>>,
     policy: AccessPolicy,
@@ -35,14 +36,12 @@ pub struct PullRuleReport {
     signatures: Option<ImageSignatureVerifier>,
 }
 
-
-
 impl PullRuleReport {
     /// The rules of `config`, and those of the registry's projects.
     ///
     /// # Errors
     /// The rules, or the files that they need, cannot be used.
-    pub fn new(config: &Config, registry: Arc<dyn Registry>) -> anyhow::Result<Self> {
+    pub(crate) fn new(config: &Config, registry: Arc<dyn Registry>) -> anyhow::Result<Self> {
         let rules = config.http.access_control.clone().unwrap_or_default();
         let policy = AccessPolicy::compile(&rules).map_err(|problems| {
             let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
@@ -67,7 +66,7 @@ impl PullRuleReport {
     /// # Errors
     /// The image does not exist, or the registry does not respond.
     #[boxed]
-    pub async fn of_image(
+    pub(crate) async fn of_image(
         &self,
         name: &RepositoryName,
         reference: &ManifestReference,
@@ -96,7 +95,7 @@ impl PullRuleReport {
     /// # Errors
     /// The registry does not respond.
     #[boxed]
-    pub async fn refused(&self) -> anyhow::Result<Vec<RefusedImage>> {
+    pub(crate) async fn refused(&self) -> anyhow::Result<Vec<RefusedImage>> {
         self.projects.fresh().await.context("read the projects")?;
         let catalog = &internal_for(self.claims.as_deref(), || GrantedRights::Catalog);
         let mut pages = list_pages(PageRequest::first(PAGE_ENTRIES_MAX), |page| async move {

@@ -22,6 +22,7 @@ use hyper_util::{
 };
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use zot_admin::{AdminCall, AdminStream, Administration, start_operation};
 use zot_auth::{AuthService, rate::RateLimits};
 use zot_config::http::RateLimit;
 use zot_contract::{MemoryRegistry, Registry};
@@ -94,6 +95,7 @@ pub(crate) fn opened(registry: Arc<dyn Registry>, access: AuthService) -> Gatewa
         rate: None,
         claims: None,
         storage_overview,
+        administration: Arc::new(EchoAdministration),
     }
 }
 
@@ -227,4 +229,13 @@ pub(crate) fn image(config: &Digest, fields: &str) -> String {
     format!(
         r#"{{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"{config}","size":2}},"layers":[]{fields}}}"#
     )
+}
+
+/// Responds to an operation with its call.
+struct EchoAdministration;
+
+impl Administration for EchoAdministration {
+    fn execute(&self, call: AdminCall) -> AdminStream {
+        start_operation(|responses| Box::pin(async move { responses.item(&call).await }))
+    }
 }

@@ -4,11 +4,11 @@
 use std::{io, path::PathBuf};
 
 use tokio::{io::BufReader, net::UnixStream};
+use zot_admin::{AdminEvent, AdminOperation};
 use zot_config::Config;
 use zot_macros::boxed;
 
 use super::{
-    AdminOperation, AdminEvent,
     error::ControlError,
     here, socket,
     wire::{self, SocketResponse},

@@ -1,7 +1,10 @@
 //! `zot sync`: on-request sync from upstreams, and its status.
 
-use serde::{Deserialize, Serialize};
-use zot_contract::RegistryError;
+use zot_admin::{
+    AdminProgress, AdminResponses, CopiedRepository, CopyResult, ImageName, ImageReference,
+    WaitingTag,
+};
+use zot_contract::{BoxError, RegistryError};
 use zot_oci::{ManifestReference, RepositoryName, Tag};
 use zot_runtime::telemetry::chain;
 use zot_sync::{
@@ -10,21 +13,11 @@ use zot_sync::{
 };
 use zot_timing::unix_ms;
 
-use super::{
-    ImageReference, AdminProgress, ImageName,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
-
-
-
+use super::execute::NodeAdministration;
 
 impl NodeAdministration {
     /// Says how the scheduled copies went.
-    pub(super) async fn list_copies(
-        &self,
-        responses: &AdminResponses,
-    ) -> Result<(), BoxError> {
+    pub(super) async fn list_copies(&self, responses: &AdminResponses) -> Result<(), BoxError> {
         if !self.is_running {
             return Err("no registry runs with this configuration, and only a running one knows its sync status".into());
         }

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use super::execute::BoxError;
+use zot_contract::BoxError;
 
 /// Why a request has no result.
 #[derive(Debug, thiserror::Error)]

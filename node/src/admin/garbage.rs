@@ -3,31 +3,23 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use zot_admin::{AdminProgress, AdminResponses, CollectedRepository, PlannedContent};
+use zot_contract::BoxError;
 use zot_maintenance::{
     CollectionHold, GarbageCollectionPlan, GarbageCollectionResult, PlannedRemoval, RemovalReason,
-    RetentionResult, RetentionRules, Sweeper,
+    RetentionResult, RetentionRules as _, Sweeper,
 };
 use zot_oci::RepositoryName;
 
-use super::{
-    AdminProgress,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use super::execute::NodeAdministration;
 use crate::{
     retention::{GarbageSettings, SWEEP_EVERY},
     stores::OpenedStore,
 };
 
-
-
 impl NodeAdministration {
     /// Names what garbage collection removes from all repositories, whichever process owns them.
-    pub(super) async fn plan_collection(
-        &self,
-        responses: &AdminResponses,
-    ) -> Result<(), BoxError> {
+    pub(super) async fn plan_collection(&self, responses: &AdminResponses) -> Result<(), BoxError> {
         for (store, settings) in self.collecting(responses).await? {
             responses.progress(AdminProgress {
                 doing: "planning".to_owned(),
@@ -58,10 +50,7 @@ impl NodeAdministration {
 
     /// Applies retention policies and collects the garbage of all repositories, whichever process
     /// owns them, at any time of day.
-    pub(super) async fn collect_garbage(
-        &self,
-        responses: &AdminResponses,
-    ) -> Result<(), BoxError> {
+    pub(super) async fn collect_garbage(&self, responses: &AdminResponses) -> Result<(), BoxError> {
         for (store, settings) in self.collecting(responses).await? {
             if let Some(ahead) = settings.clock.jumped() {
                 let hours = ahead.as_secs() / 3600;

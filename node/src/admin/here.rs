@@ -4,7 +4,7 @@ use std::{
     fs,
     future::pending,
     io,
-    os::unix::fs::MetadataExt,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -13,11 +13,12 @@ use std::{
 use futures::{FutureExt as _, future::FusedFuture as _};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
+use zot_admin::{AdminEvent, AdminOperation, AdminProgress, AdminResponses};
 use zot_config::Config;
 use zot_contract::Registry;
 use zot_runtime::tasks::BackgroundTasks;
 
-use super::{ControlError, NodeAdministration, AdminProgress, AdminOperation, AdminEvent};
+use super::{ControlError, NodeAdministration};
 use crate::{
     RepositoryOwnership, StorageNode,
     jobs::adoption,
@@ -99,7 +100,8 @@ pub(super) async fn execute_during<T>(
     // stay.
     let format = if stores::are_shared(&config) { 0 } else { zot_storage::format::FORMAT };
     let (sender, mut responses) = AdminResponses::channel();
-    let executing = NodeAdministration::for_command(Arc::clone(&node), format).run(request.clone().into(), sender);
+    let executing = NodeAdministration::for_command(Arc::clone(&node), format)
+        .run(request.clone().into(), sender);
     let mut executing = Box::pin(executing.fuse());
     let taking = async move {
         while let Some(response) = responses.recv().await {

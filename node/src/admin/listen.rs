@@ -3,21 +3,20 @@
 use std::{io, path::Path, sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
-use zot_admin::Administration as _;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, BufReader},
     net::{UnixStream, unix::OwnedWriteHalf},
-    sync::{Semaphore, mpsc::Receiver},
-    time::timeout,
+    sync::Semaphore,
 };
+use zot_admin::{AdminOperation, Administration as _};
 use zot_config::Config;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 
 use super::{
-    NodeAdministration, AdminOperation, AdminEvent,
+    NodeAdministration,
     registry::RegistryConnections,
     socket::{self, ControlSocket},
-    wire::{self, SocketResponse, WORKING_EVERY},
+    wire::{self, SocketResponse},
 };
 
 /// The most requests in progress. Further callers wait.
@@ -111,7 +110,6 @@ async fn serve(
         _ = gone(&mut reader) => Ok(()),
     }
 }
-
 
 async fn reply(writer: &mut OwnedWriteHalf, reply: &SocketResponse) -> io::Result<()> {
     wire::send(writer, &wire::line(reply).map_err(io::Error::other)?).await

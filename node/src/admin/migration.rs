@@ -1,18 +1,15 @@
 //! `zot migrate` for Distribution's storage: a dry run, a pass with its comparison, and the release.
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use zot_admin::{AdminEvent, AdminProgress, AdminResponses, ReleaseRequest, ReleaseSubject};
 use zot_adoption::{AdoptionContext, ReleaseOptions, survey_tree};
 use zot_config::Config;
+use zot_contract::BoxError;
 use zot_graph::MigrationReport;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 
-use super::{
-    ControlError, AdminProgress, AdminEvent,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use super::{ControlError, execute::NodeAdministration};
 use crate::{jobs::adoption, stores};
 
 /// The most findings in one response, so that it fits into a line.
@@ -22,8 +19,6 @@ const NO_TREE: &str = "found no storage of Distribution (`docker/registry/v2/rep
     `storageDriver.rootdirectory` to its `rootdirectory`, or set `storage.distributionRoot`; `--from URL` copies from a running registry";
 
 const NOT_ADOPTED: &str = "there is nothing to release: no storage of Distribution was adopted";
-
-
 
 fn progress_of(doing: &str, done: u64, all: u64) -> AdminProgress {
     AdminProgress { doing: doing.to_owned(), done, all }

@@ -9,6 +9,7 @@ use tokio::{
     net::UnixStream,
     sync::mpsc,
 };
+use zot_admin::{AdminEvent, AdminOperation};
 use zot_config::Config;
 use zot_contract::Registry;
 use zot_macros::boxed;
@@ -18,7 +19,7 @@ use zot_rpc::{
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 
 use super::{
-    ControlError, AdminOperation, AdminEvent, client, here, socket,
+    ControlError, client, here, socket,
     wire::{self, LINE_BYTES_MAX, SocketResponse},
 };
 

@@ -1,13 +1,9 @@
 //! `zot replication status`: the progress of sites and targets.
 
-use serde::{Deserialize, Serialize};
-use zot_replication::{PeerStatus, RepositoryStatus};
+use zot_admin::{AdminResponses, ReplicationLine};
+use zot_contract::BoxError;
 
-use super::{
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
-
+use super::execute::NodeAdministration;
 
 impl NodeAdministration {
     pub(super) async fn show_replication(

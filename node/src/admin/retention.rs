@@ -1,19 +1,13 @@
 //! `zot retention`: retention decisions on request.
 
-use serde::{Deserialize, Serialize};
-use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
+use zot_admin::{AdminProgress, AdminResponses, ConfirmedRetention, DecidedTag};
+use zot_contract::{BoxError, HELD_UNTIL_CONFIRMED_UNIX_MS};
 use zot_maintenance::{RetentionHold, TagDecision};
 use zot_oci::RepositoryName;
 use zot_runtime::telemetry::AUDITED;
 
-use super::{
-    AdminProgress,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use super::execute::NodeAdministration;
 use crate::{repositories::all_repositories, stores::OpenedStore};
-
-
 
 impl NodeAdministration {
     /// Decides about the tags of all repositories, or of one, as the next run does.

@@ -1,18 +1,13 @@
 //! Known vulnerabilities of an image.
 
-use serde::{Deserialize, Serialize};
-use zot_contract::{CallContext, Images as _, Manifests as _};
+use zot_admin::{AdminProgress, AdminResponses, FoundVulnerability, ImageName};
+use zot_contract::{BoxError, CallContext, Images as _, Manifests as _};
 use zot_findings::ScanReport;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_storage::Engine;
 
-use super::{
-    AdminProgress, ImageName,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use super::execute::NodeAdministration;
 use crate::scans::scan_all;
-
 
 impl NodeAdministration {
     /// Scans an image if nobody has done it yet, and names its vulnerabilities. Fails if it finds

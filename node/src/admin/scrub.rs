@@ -2,18 +2,14 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use serde::{Deserialize, Serialize};
+use zot_admin::{AdminProgress, AdminResponses, CheckedImage};
+use zot_contract::BoxError;
 use zot_maintenance::{ImageHealth, ScrubbedImage, Scrubber};
 
-use super::{
-    AdminProgress,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use super::execute::NodeAdministration;
 
 /// Progress is reported in so many steps.
 const STEPS: usize = 1000;
-
 
 impl NodeAdministration {
     /// Reads and hashes everything that is stored.

@@ -1,22 +1,15 @@
 //! `zot tags`: tag history and restore.
 
-use serde::{Deserialize, Serialize};
-use zot_contract::{CallContext, CallSubject, PastTag, RequestId};
+use zot_admin::{AdminProgress, AdminResponses, RestoredTag, RestoredTagCounts};
+use zot_contract::{BoxError, CallContext, CallSubject, RequestId};
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_runtime::telemetry::AUDITED;
-use zot_storage::{Engine, RETENTION, RestoredTags};
+use zot_storage::RestoredTags;
 
-use super::{
-    AdminProgress,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use super::execute::NodeAdministration;
 
 /// The user who restored a tag without a login, in its history and in logs.
 const COMMAND_LINE: &str = "zot tags restore";
-
-
-
 
 impl NodeAdministration {
     pub(super) async fn list_earlier_tags(
@@ -64,7 +57,10 @@ impl NodeAdministration {
     /// Restores all deleted tags of a repository, or those that retention has removed since a time,
     /// from one repository or from all.
     pub(super) async fn restore_tags(
-        &self, user: Option<&str>, only: Option<RepositoryName>, removed_since_unix_ms: Option<u64>,
+        &self,
+        user: Option<&str>,
+        only: Option<RepositoryName>,
+        removed_since_unix_ms: Option<u64>,
         responses: &AdminResponses,
     ) -> Result<(), BoxError> {
         for store in self.node.stores() {
@@ -108,5 +104,3 @@ fn context(user: Option<&str>) -> CallContext {
     let subject = CallSubject::of_name(user.unwrap_or(COMMAND_LINE));
     CallContext::new(subject, RequestId::new(COMMAND_LINE))
 }
-
-

@@ -8,14 +8,14 @@ use std::{
     sync::Arc,
 };
 
-use zot_oci::{Digest, RepositoryName};
-use zot_contract::PastTag;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{io::BufReader, net::UnixStream};
+use zot_admin::{AdminEvent, AdminOperation};
 use zot_config::Config;
-use zot_contract::suite::SuiteClient;
+use zot_contract::{PastTag, suite::SuiteClient};
+use zot_oci::{Digest, RepositoryName};
 use zot_runtime::{schedule::StandaloneRoles, tasks::BackgroundTasks};
 use zot_services::wait;
 
@@ -29,15 +29,11 @@ use crate::StorageNode;
 
 fn requests() -> Vec<AdminOperation> {
     let repository: RepositoryName = "a/b".parse().unwrap();
-let tag = "v1".parse().unwrap();
+    let tag = "v1".parse().unwrap();
     vec![
         AdminOperation::CollectGarbage,
         AdminOperation::ListEarlierTags { repository: repository.clone(), tag: None },
-        AdminOperation::RestoreTag {
-            repository,
-            tag,
-            digest: Some(Digest::sha256(b"x")),
-        },
+        AdminOperation::RestoreTag { repository, tag, digest: Some(Digest::sha256(b"x")) },
     ]
 }
 
@@ -154,7 +150,7 @@ async fn a_tag_comes_back_through_the_running_process_and_without_it() {
         let pushed = client.push_image(1, &["v1"]).await.digest;
         client.delete("v1").await.unwrap();
         let repository: RepositoryName = "a".parse().unwrap();
-let tag = "v1".parse().unwrap();
+        let tag = "v1".parse().unwrap();
         let earlier = serving
             .send_request(&AdminOperation::ListEarlierTags {
                 repository: repository.clone(),
@@ -164,9 +160,7 @@ let tag = "v1".parse().unwrap();
             .unwrap();
         let earlier: Vec<PastTag> =
             earlier.into_iter().map(|item| serde_json::from_value(item).unwrap()).collect();
-        assert_eq!(
-            (earlier[0].digest, earlier[0].was_deleted, earlier.len()), (pushed, true, 1)
-        );
+        assert_eq!((earlier[0].digest, earlier[0].was_deleted, earlier.len()), (pushed, true, 1));
         let restore = AdminOperation::RestoreTag { repository, tag, digest: None };
         assert_eq!(
             serving.send_request(&restore).await.unwrap(),

@@ -4,23 +4,21 @@
 //! is [`SocketResponse::Done`] or [`SocketResponse::Failed`]. While it has nothing to say, it sends
 //! [`SocketResponse::Working`] every few seconds, so that silence means that it hangs.
 
-use std::{io, time::Duration};
+use std::io;
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _,
 };
-
-use super::{AdminOperation, AdminEvent, execute::BoxError};
+use zot_admin::{AdminEvent, AdminMessage, AdminOperation, SILENCE_MAX};
+use zot_contract::BoxError;
 
 /// The version of this protocol. New requests and responses need no new one.
 const VERSION: u32 = 1;
 
 /// The longest line. Requests have a few names, and responses are sent in parts.
 pub(super) const LINE_BYTES_MAX: usize = 1 << 20;
-
-
 
 /// The first and only line of a caller.
 #[derive(Serialize, Deserialize)]

@@ -13,13 +13,13 @@ use super::{assert_nothing, cargo, repository};
 const ARROWS: &[(&str, &str)] = &[
     (
         "zot",
-        "zot-archive zot-cluster zot-config zot-contract zot-gateway zot-graph zot-macros \
+        "zot-admin zot-archive zot-cluster zot-config zot-contract zot-gateway zot-graph zot-macros \
          zot-migration zot-node zot-oci zot-process zot-project-commands zot-rpc zot-runtime \
          zot-timing",
     ),
     (
         "zot-gateway",
-        "zot-auth zot-cluster zot-config zot-contract zot-events zot-findings zot-macros \
+        "zot-admin zot-auth zot-cluster zot-config zot-contract zot-events zot-findings zot-macros \
          zot-metrics zot-oci zot-os zot-pages zot-process zot-project-service zot-projects \
          zot-redis zot-rpc zot-runtime zot-search zot-timing zot-traces zot-trust",
     ),
@@ -29,7 +29,7 @@ const ARROWS: &[(&str, &str)] = &[
          zot-timing zot-trust",
     ),
     ("zot-search", "zot-contract zot-findings zot-macros zot-oci zot-runtime zot-timing zot-trust"),
-    ("zot-project-commands", "zot-config zot-http-client zot-process zot-runtime"),
+    ("zot-project-commands", "zot-admin zot-config zot-http-client zot-process zot-runtime"),
     (
         "zot-project-service",
         "zot-auth zot-config zot-contract zot-events zot-macros zot-oci zot-projects zot-timing",
@@ -43,7 +43,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "zot-node",
-        "zot-adoption zot-azure zot-backup zot-blob-cache zot-cluster zot-config zot-consensus \
+        "zot-admin zot-adoption zot-azure zot-backup zot-blob-cache zot-cluster zot-config zot-consensus \
          zot-contract zot-dynamodb zot-events zot-findings zot-graph zot-local zot-macros \
          zot-maintenance zot-metrics zot-oci zot-os zot-ports zot-postgresql zot-process \
          zot-projects zot-redis zot-redis-stores zot-replication zot-rpc zot-runtime zot-s3 \
@@ -79,7 +79,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "zot-replication",
-        "zot-cluster zot-config zot-contract zot-graph zot-macros zot-metrics zot-oci \
+        "zot-admin zot-cluster zot-config zot-contract zot-graph zot-macros zot-metrics zot-oci \
          zot-registry-client zot-runtime zot-storage zot-tests zot-timing",
     ),
     (
@@ -133,13 +133,17 @@ const ARROWS: &[(&str, &str)] = &[
         "zot-config zot-contract zot-graph zot-macros zot-metrics zot-oci zot-registry-client \
          zot-runtime zot-timing zot-trust",
     ),
-    ("zot-rpc", "zot-cluster zot-contract zot-macros zot-oci zot-os zot-proto zot-runtime"),
+    (
+        "zot-rpc",
+        "zot-admin zot-cluster zot-contract zot-macros zot-oci zot-os zot-proto zot-runtime",
+    ),
     ("zot-proto", "zot-contract zot-oci"),
     (
         "zot-process",
         "zot-cluster zot-config zot-http-client zot-macros zot-metrics zot-runtime zot-traces",
     ),
     ("zot-consensus", "zot-cluster zot-macros zot-runtime zot-timing"),
+    ("zot-admin", "zot-cluster zot-contract zot-oci zot-runtime"),
     ("zot-cluster", "zot-oci"),
     ("zot-macros", ""),
     ("zot-redis", "zot-config zot-metrics zot-timing"),

@@ -253,6 +253,11 @@ impl AccessGrant {
                 && who.groups.iter().any(|group| self.groups.contains(&**group)))
     }
 
+    /// Whether it has any user or group.
+    pub(super) fn names_anybody(&self) -> bool {
+        !self.users.is_empty() || !self.groups.is_empty()
+    }
+
     /// Whether the actions include `action`.
     pub(super) fn has_action(&self, action: RepositoryAction) -> bool {
         self.actions.contains(action)

@@ -33,31 +33,32 @@ const LOGIN_HELP: &str = "set ZOT_USER and ZOT_PASSWORD, or use `--login NAME --
 
 /// The registry, the login and the output format.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Registry")]
+
 pub struct ConnectionArguments {
     /// The registry, such as `registry.example` or `http://127.0.0.1:8080`; `$ZOT_REGISTRY` by default.
-    #[arg(long, global = true, value_name = "URL")]
+    #[arg(long, global = true, help_heading = "Registry", value_name = "URL")]
     registry: Option<String>,
     /// The user or robot that logs in; `$ZOT_USER` or that of `docker login` by default.
-    #[arg(long, global = true, value_name = "NAME")]
+    #[arg(long, global = true, help_heading = "Registry", value_name = "NAME")]
     login: Option<String>,
     /// Read the password, API key or secret from standard input instead of `$ZOT_PASSWORD`.
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = "Registry")]
     password_stdin: bool,
     /// A PEM file with a CA to trust in addition to those of the system.
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, help_heading = "Registry", value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// Print JSON instead of text.
-    #[arg(long, global = true)]
-    pub(crate) json: bool,
+    #[arg(long, global = true, help_heading = "Registry")]
+    pub json: bool,
 }
 
 /// A client of one registry.
-pub(crate) struct ApiClient {
+#[derive(Debug)]
+pub struct ApiClient {
     runtime: Runtime,
     http: reqwest::Client,
     /// The URL of the registry, without a slash at its end.
-    pub(crate) base: String,
+    pub base: String,
     /// Its host and port.
     pub(crate) host: String,
     /// Whether standard input had the password.
@@ -76,7 +77,8 @@ pub(crate) struct ApiCall<'a> {
 }
 
 impl ApiClient {
-    pub(crate) fn connect(arguments: &ConnectionArguments) -> anyhow::Result<Self> {
+    /// Finds the registry and the login. Sends nothing yet.
+    pub fn connect(arguments: &ConnectionArguments) -> anyhow::Result<Self> {
         let variables = ClientVariables::of_process();
         let given = arguments.registry.as_ref().or(variables.registry.as_ref());
         let given = given.context("name the registry with `--registry URL`, or in ZOT_REGISTRY")?;
@@ -148,7 +150,20 @@ impl ApiCall<'_> {
 
     /// Returns the body of the response, or an empty object if it has none.
     pub(crate) fn send(self) -> anyhow::Result<Value> {
-        let ApiClient { runtime, http, base, authorization, .. } = self.client;
+        let ApiClient { runtime, base, .. } = self.client;
+        let received = runtime.block_on(receive(self.request()?));
+        let (status, body) = received.with_context(|| format!("send a request to {base}"))?;
+        if status == StatusCode::NO_CONTENT {
+            return Ok(serde_json::json!({}));
+        }
+        match serde_json::from_slice::<Value>(&body) {
+            Ok(body) if status.is_success() && body.is_object() => Ok(body),
+            body => Err(refusal(base, status, &body.unwrap_or_default())),
+        }
+    }
+
+    pub(crate) fn request(self) -> anyhow::Result<reqwest::RequestBuilder> {
+        let ApiClient { http, base, authorization, .. } = self.client;
         // A URL parser would resolve such a name to the path of another record.
         if self.target.split(['/', '?']).skip(1).any(|part| matches!(part, "" | "." | "..")) {
             bail!("a name must not be empty, `.` or `..`");
@@ -165,15 +180,7 @@ impl ApiCall<'_> {
         if let Some(body) = self.body {
             request = request.header(CONTENT_TYPE, "application/json").body(body);
         }
-        let received = runtime.block_on(receive(request));
-        let (status, body) = received.with_context(|| format!("send a request to {base}"))?;
-        if status == StatusCode::NO_CONTENT {
-            return Ok(serde_json::json!({}));
-        }
-        match serde_json::from_slice::<Value>(&body) {
-            Ok(body) if status.is_success() && body.is_object() => Ok(body),
-            body => Err(refusal(base, status, &body.unwrap_or_default())),
-        }
+        Ok(request)
     }
 
     /// Follows the result pages of a list under `key`, until it has `entries_max` entries.
@@ -204,7 +211,7 @@ async fn receive(request: reqwest::RequestBuilder) -> anyhow::Result<(StatusCode
     Ok((response.status(), body))
 }
 
-fn refusal(base: &str, status: StatusCode, body: &Value) -> anyhow::Error {
+pub(crate) fn refusal(base: &str, status: StatusCode, body: &Value) -> anyhow::Error {
     let message = body["errors"][0]["message"].as_str();
     match message.filter(|message| *message != "no endpoint has this path") {
         _ if status == StatusCode::UNAUTHORIZED => {

@@ -1,11 +1,12 @@
-//! The commands that manage projects. They are clients of the HTTP API, so they run on any host and
-//! have the permissions of their login.
+//! The client of the management API, and the commands that manage projects with it. They run on any
+//! host and have the permissions of their login.
 
 mod apply;
 mod audit;
 mod client;
 mod confirm;
 mod member;
+mod operation;
 mod project;
 mod report;
 mod robot;
@@ -19,10 +20,8 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use zot_process::output;
 
-use crate::{
-    client::{ApiClient, ConnectionArguments},
-    report::{CommandReport, print_warnings},
-};
+pub use crate::client::{ApiClient, ConnectionArguments};
+use crate::report::{CommandReport, print_warnings};
 
 /// The commands that manage a running registry.
 #[derive(Debug, Subcommand)]

@@ -14,7 +14,7 @@ use super::operation::{API_PREFIX, ApiAccess, ApiMethod, ApiOperation, RevisionU
 /// The parts of `components` that are written by hand.
 const COMPONENTS: &str = include_str!("schemas.json");
 
-const ABOUT: &str = "Manages projects, members, roles, robot accounts and webhooks. Requests and responses are JSON, and unknown keys and parameters are errors. `PATCH` replaces the keys that it has, and `null` resets one.";
+const ABOUT: &str = "Manages projects, members, roles, robot accounts and webhooks. Requests and responses are JSON, and unknown keys and parameters are errors. `PATCH` replaces the keys that it has, and `null` resets one. The operations below `/admin` are for the users of `adminPolicy`. They respond with JSON Lines, and have succeeded only if the last line is `done`.";
 
 /// The reasons for errors, by status.
 const ERRORS: [(&str, &str); 11] = [
@@ -39,7 +39,8 @@ impl ApiDescription {
     pub(super) fn new(operations: &[ApiOperation], components: &Value) -> Self {
         let mut paths = json!({});
         for operation in operations {
-            paths[operation.path][operation.method.as_str().to_lowercase()] = describe(operation);
+            paths[operation.path][operation.method.as_str().to_lowercase()] =
+                describe(operation, components);
         }
         let description = json!({
             "openapi": "3.1.0",
@@ -53,14 +54,17 @@ impl ApiDescription {
     }
 }
 
-fn describe(operation: &ApiOperation) -> Value {
+fn describe(operation: &ApiOperation, components: &Value) -> Value {
     let in_path = operation.path_parameters().map(|name| format!("{name}Name"));
     let precondition = match operation.revision {
         RevisionUse::Refused => None,
         RevisionUse::Optional => Some("ifMatch"),
         RevisionUse::Required => Some("requiredIfMatch"),
     };
-    let others = operation.query.iter().copied().chain(precondition).map(str::to_owned);
+    let others = operation.query.iter().copied().chain(precondition).map(|name| {
+        let own = format!("{}.{name}", operation.id);
+        if components["parameters"][&own].is_object() { own } else { name.to_owned() }
+    });
     let parameters = in_path.chain(others).map(|name| reference("parameters", &name));
     let mut success = json!({ "description": "Success." });
     if !operation.response.is_empty() {

@@ -2,6 +2,7 @@
 //! know about it.
 
 use axum::routing::MethodFilter;
+use zot_auth::authz::RepositoryAction;
 
 use super::query::ApiQuery;
 
@@ -51,6 +52,8 @@ pub enum ApiAccess {
     Public,
     /// A login, if the registry has any users. The handler checks the permissions.
     Login,
+    /// A user whom `adminPolicy` names, and to whom it grants all of these actions.
+    AdminPolicy(&'static [RepositoryAction]),
 }
 
 /// The use that an operation makes of the header `If-Match`.
@@ -78,7 +81,7 @@ pub struct ApiOperation {
     pub summary: &'static str,
     /// The clients that reach the handler.
     pub access: ApiAccess,
-    /// The query parameters, which the components must have under the same names.
+    /// The query parameters, which the components must have as `NAME` or `OPERATION_ID.NAME`.
     pub query: &'static [&'static str],
     /// The use of `If-Match`.
     pub revision: RevisionUse,

@@ -23,6 +23,10 @@ const NO_METRICS: &str = "reading metrics requires a user listed in `http.access
 const READ_ONLY_ADMIN: &str =
     "administrative changes need the action `update` in `http.accessControl.adminPolicy`";
 
+/// The reasons for refusing an administrative operation.
+const NO_ADMINISTRATORS: &str = "remote administration is off: name its users in `http.accessControl.adminPolicy`, or run the command with the configuration file";
+const NO_ADMINISTRATOR: &str = "this needs a user of `http.accessControl.adminPolicy`, and is not possible with a scoped API key or token";
+
 /// The permissions of the client of one request.
 pub(crate) struct ClientRights<'a> {
     pub(crate) access: &'a AuthService,
@@ -130,6 +134,7 @@ impl ClientRights<'_> {
             AccessRequirement::AdministrativeChange => {
                 return Err(self.denied(self.is_admin().then_some(READ_ONLY_ADMIN)));
             }
+            AccessRequirement::AdminPolicy(actions) => return self.require_admin_policy(actions),
             AccessRequirement::Repository { repository, reference, any_of } => {
                 return self.require_any(repository, *reference, any_of);
             }
@@ -164,6 +169,25 @@ impl ClientRights<'_> {
             return self.require(requirement, route);
         }
         decided
+    }
+
+    fn require_admin_policy(&self, actions: &[RepositoryAction]) -> Result<(), HttpRefusal> {
+        let policy = self.access.policy();
+        if !policy.names_administrators() {
+            let refusal = HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied);
+            return Err(refusal.detail("reason", NO_ADMINISTRATORS));
+        }
+        // A group that an API key only remembers makes no administrator.
+        if !policy.is_admin(&self.who.with_confirmed_groups(), &self.asked) {
+            return Err(self.denied(self.who.user().map(|_| NO_ADMINISTRATOR)));
+        }
+        let Some(action) = actions.iter().find(|action| !policy.admin_policy_has(**action)) else {
+            return Ok(());
+        };
+        let action = action.as_str();
+        let reason =
+            format!("this needs the action `{action}` in `http.accessControl.adminPolicy`");
+        Err(self.denied(Some(&reason)))
     }
 
     fn require_any(

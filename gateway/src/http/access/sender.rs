@@ -86,7 +86,9 @@ impl UnidentifiedRequest<'_> {
         }
         match self.requirement {
             // Projects decide nothing here, and monitoring must work while they cannot be read.
-            AccessRequirement::Metrics | AccessRequirement::Ping => {}
+            AccessRequirement::Metrics
+            | AccessRequirement::Ping
+            | AccessRequirement::AdminPolicy(_) => {}
             AccessRequirement::Repository { any_of, .. } => {
                 access.require_projects(*any_of != [RepositoryAction::Read]).await?;
             }

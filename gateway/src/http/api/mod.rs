@@ -1,5 +1,7 @@
 //! `/zot/api/v1/…`: passes the requests of permitted clients to the router of the management API.
 
+mod admin;
+
 use std::sync::{Arc, LazyLock};
 
 use axum::{
@@ -16,7 +18,8 @@ use super::{
     context::HandlerContext, error::HttpRefusal, request::body::RequestBody, route::Route,
 };
 
-static API: LazyLock<ManagementApi> = LazyLock::new(|| ManagementApi::new(project_section()));
+static API: LazyLock<ManagementApi> =
+    LazyLock::new(|| ManagementApi::new(project_section().merge(admin::section())));
 
 /// The route of a path, if the API has it.
 pub(super) fn route(path: &str) -> Option<Route> {
@@ -42,7 +45,8 @@ pub(super) async fn serve(
     if !body.is_empty() {
         require_json(call.headers())?;
     }
-    let request = Request::from_parts(Parts::clone(call.head), Body::from(body));
+    let mut request = Request::from_parts(Parts::clone(call.head), Body::from(body));
+    request.extensions_mut().insert(admin::AdminContext::new(call));
     into_result(API.serve(call.projects(), request).await?)
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use zot_admin::Administration;
 use zot_auth::{AuthService, rate::RateLimits};
 use zot_cluster::ClaimSealer;
 use zot_contract::Registry;
@@ -30,4 +31,6 @@ pub struct GatewayServices {
     pub claims: Option<Arc<ClaimSealer>>,
     /// Describes the processes that store images.
     pub storage_overview: StorageOverviewSource,
+    /// Executes administrative operations.
+    pub administration: Arc<dyn Administration>,
 }

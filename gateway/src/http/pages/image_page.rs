@@ -8,6 +8,7 @@ use axum::{
     response::Response,
 };
 use tokio::time::timeout;
+use zot_admin::CheckedRule;
 use zot_auth::authz::RepositoryAction;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_pages::{
@@ -25,7 +26,7 @@ use crate::{
         response::{exact_body::ExactBody, render::response},
         uri::percent::encode_query,
     },
-    pull_rules::{CheckedRule, RuledRepository},
+    pull_rules::RuledRepository,
 };
 
 /// The maximum number of earlier values of a tag on its page.

@@ -36,6 +36,9 @@ pub(crate) enum AccessRequirement<'r> {
     Administrator,
     /// The permissions of an administrator, with the action `update` in `adminPolicy`.
     AdministrativeChange,
+    /// A user whom `adminPolicy` names, and to whom it grants all of these actions. Without
+    /// `accessControl`, nobody meets it.
+    AdminPolicy(&'static [RepositoryAction]),
     /// Any of these actions on a repository.
     Repository {
         /// The repository.
@@ -170,6 +173,7 @@ impl<'r> AccessRequirement<'r> {
         match operation.access {
             ApiAccess::Public => Self::Nothing,
             ApiAccess::Login => Self::Known,
+            ApiAccess::AdminPolicy(actions) => Self::AdminPolicy(actions),
         }
     }
 
@@ -203,6 +207,7 @@ impl<'r> AccessRequirement<'r> {
             | Self::Search
             | Self::Administrator
             | Self::AdministrativeChange
+            | Self::AdminPolicy(_)
             | Self::NoSuchMethod => String::new(),
         }
     }

@@ -1,12 +1,10 @@
 //! Chooses the backup that `zot restore` uses, and tells the operator of the alternatives.
 
+use zot_admin::RestoreRequest;
 use zot_backup::{BackupName, BackupRecord, FoundBackups};
 use zot_oci::RepositoryName;
 
-use super::{
-    RestoreRequest,
-    origin::{default_backups, describe},
-};
+use super::origin::{default_backups, describe};
 
 /// The backup to restore.
 pub(super) struct ChosenBackup {

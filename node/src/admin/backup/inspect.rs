@@ -1,13 +1,14 @@
 //! Lists and verifies backups. Needs no registry.
 
 use serde::{Deserialize, Serialize};
+use zot_admin::{AdminEvent, AdminProgress};
 use zot_backup::{
     BackupName, BackupRecord, CheckedBackups, DamagedCopy, FoundBackups, find_backups, read_backup,
 };
+use zot_contract::BoxError;
 use zot_macros::boxed;
 
 use super::BackupPlace;
-use crate::admin::{AdminProgress, AdminEvent, execute::BoxError};
 
 /// A backup in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,14 +2,13 @@
 
 use futures::{FutureExt as _, future::try_join_all};
 use tokio::sync::mpsc;
+use zot_admin::AdminResponses;
 use zot_backup::ContentPart;
+use zot_contract::BoxError;
 use zot_maintenance::CollectionHold;
 use zot_oci::RepositoryName;
 
-use crate::admin::{
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use crate::admin::execute::NodeAdministration;
 
 /// The most parts that wait to be sent.
 const WAITING_MAX: usize = 64;

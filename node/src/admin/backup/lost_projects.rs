@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use zot_admin::{AdminResponses, RestoreRequest};
 use zot_config::projects::below_project;
+use zot_contract::BoxError;
 use zot_projects::RestoredProjects;
 use zot_runtime::telemetry::chain;
 
-use super::restore_request::RestoreRequest;
 use crate::{
-    admin::{
-        execute::{BoxError, NodeAdministration},
-        response::AdminResponses,
-    },
+    admin::execute::NodeAdministration,
     project_markers::{abbreviate, closed_projects, describe_closed},
     repositories::all_repositories,
 };

@@ -24,15 +24,14 @@ use std::{
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use zot_admin::{AdminEvent, AdminOperation, AdminProgress, RegistryOrigin};
 use zot_backup::{BackupWriter, ExpiredBackups, IncompleteImage};
 use zot_config::{Config, storage::StoreConfig};
+use zot_contract::BoxError;
 use zot_oci::RepositoryName;
 use zot_ports::{backups::BackupFiles, blobs::BlobStore};
 
-use super::{
-    ControlError, AdminProgress, AdminOperation, AdminEvent, client::send_request_during,
-    execute::BoxError,
-};
+use super::{ControlError, client::send_request_during};
 use crate::{gates::route_of, stores};
 use spool::ContentSpool;
 
@@ -40,7 +39,6 @@ pub use inspect::{DamagedBackup, ListedBackup, list_backups, verify_backups};
 pub use origin::registry_origin;
 pub use place::BackupPlace;
 pub use restore::RestoredRepository;
-
 
 /// The result of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,8 +77,7 @@ pub async fn back_up(
     let on_progress = |response| output.lock()(response);
     let copying = async {
         listed.await?;
-        copy(config, writer, &spool, &|progress| on_progress(AdminEvent::Progress(progress)))
-            .await
+        copy(config, writer, &spool, &|progress| on_progress(AdminEvent::Progress(progress))).await
     };
     let mut gather = |response| match response {
         AdminEvent::Item(part) => {

@@ -6,14 +6,15 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt as _};
 
-use serde::{Deserialize, Serialize};
+use zot_admin::RegistryOrigin;
 use zot_backup::{BackupName, BackupOwner, BackupRecord, group_by_owner};
 use zot_config::{Config, KeyPath, ServerProgram};
+use zot_contract::BoxError;
 use zot_oci::Digest;
 use zot_storage::StoreIdentity;
 use zot_timing::since_epoch;
 
-use crate::{admin::execute::BoxError, stores::bucket_driver};
+use crate::stores::bucket_driver;
 
 /// The hexadecimal digits of an origin.
 const ORIGIN_DIGITS: usize = 12;
@@ -21,39 +22,38 @@ const ORIGIN_DIGITS: usize = 12;
 /// Backups with their names, the oldest first.
 type Backups = Vec<(BackupName, BackupRecord)>;
 
-
-    /// Identifies the registry of a configuration by its default store, so that adding `subPaths`
-    /// changes nothing.
-    pub async fn registry_origin(config: &Config) -> Result<RegistryOrigin, BoxError> {
-        let store = &config.storage.default;
-        let mut facts = Vec::new();
-        if let Some(driver) = &store.storage_driver {
-            let bucket = bucket_driver(driver).open().await?;
-            facts.extend(StoreIdentity::of_bucket(bucket.as_ref()).await?.map(|found| found.id));
-            facts.extend(store.places().into_iter().map(|(key, value)| format!("{key}={value}")));
-            for section in ["storage.storageDriver", "storage.cacheDriver"] {
-                facts.extend(addresses(config, &KeyPath::of(section)));
-            }
-        } else {
-            match fs::metadata(&store.root_directory) {
-                Ok(root) => {
-                    let born = root.created().map(since_epoch);
-                    facts.push(format!("{} {}", root.ino(), born.unwrap_or_default().as_nanos()));
-                }
-                // Opening the store fails with a better message.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    return Err(format!("{}: {error}", store.root_directory.display()).into());
-                }
-            }
-            // A snapshot of the disk keeps inodes. Containers usually have no such file.
-            facts.extend(fs::read_to_string("/etc/machine-id").ok().map(|id| id.trim().to_owned()));
+/// Identifies the registry of a configuration by its default store, so that adding `subPaths`
+/// changes nothing.
+pub async fn registry_origin(config: &Config) -> Result<RegistryOrigin, BoxError> {
+    let store = &config.storage.default;
+    let mut facts = Vec::new();
+    if let Some(driver) = &store.storage_driver {
+        let bucket = bucket_driver(driver).open().await?;
+        facts.extend(StoreIdentity::of_bucket(bucket.as_ref()).await?.map(|found| found.id));
+        facts.extend(store.places().into_iter().map(|(key, value)| format!("{key}={value}")));
+        for section in ["storage.storageDriver", "storage.cacheDriver"] {
+            facts.extend(addresses(config, &KeyPath::of(section)));
         }
-        let mut origin = Digest::sha256(facts.join("\n").as_bytes()).hex();
-        origin.truncate(ORIGIN_DIGITS);
-        let places: Vec<_> = config.storage.stores().map(|(_, store)| store.place()).collect();
-        Ok(RegistryOrigin { source: places.join(", "), origin })
+    } else {
+        match fs::metadata(&store.root_directory) {
+            Ok(root) => {
+                let born = root.created().map(since_epoch);
+                facts.push(format!("{} {}", root.ino(), born.unwrap_or_default().as_nanos()));
+            }
+            // Opening the store fails with a better message.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                return Err(format!("{}: {error}", store.root_directory.display()).into());
+            }
+        }
+        // A snapshot of the disk keeps inodes. Containers usually have no such file.
+        facts.extend(fs::read_to_string("/etc/machine-id").ok().map(|id| id.trim().to_owned()));
     }
+    let mut origin = Digest::sha256(facts.join("\n").as_bytes()).hex();
+    origin.truncate(ORIGIN_DIGITS);
+    let places: Vec<_> = config.storage.stores().map(|(_, store)| store.place()).collect();
+    Ok(RegistryOrigin { source: places.join(", "), origin })
+}
 
 /// Returns the sorted `host:port` of the services that a section of a configuration names.
 pub(super) fn addresses(config: &Config, section: &KeyPath) -> Vec<String> {

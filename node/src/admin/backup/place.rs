@@ -8,6 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 use zot_config::{Config, KeyPath, storage::StorageDriver};
+use zot_contract::BoxError;
 use zot_local::BackupDirectory;
 use zot_oci::RepositoryName;
 use zot_ports::{
@@ -17,7 +18,7 @@ use zot_ports::{
 use zot_storage::Error;
 
 use super::origin::addresses;
-use crate::{admin::execute::BoxError, stores::bucket_driver};
+use crate::stores::bucket_driver;
 
 /// The place of backups: a directory, or a JSON file that names a bucket as `storage.storageDriver`
 /// does.

@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
-use futures::{FutureExt, StreamExt, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
+use zot_admin::{AdminProgress, AdminResponses, RestoreRequest};
 use zot_backup::{
     BackedUpRepository, BackupRecord, RestoreOptions, RestoredContent, find_backups, read_projects,
     read_repository, restore_repository, restore_users,
 };
+use zot_contract::BoxError;
 use zot_ports::backups::BackupFiles;
 use zot_projects::{
     RestoredProjects, StoredProjects, restore_projects, robot_login, stored_projects,
@@ -18,13 +20,8 @@ use zot_storage::format::FORMAT;
 use super::{
     BackupPlace,
     choice::{ChosenBackup, choose},
-    restore_request::RestoreRequest,
 };
-use crate::admin::{
-    AdminProgress,
-    execute::{BoxError, NodeAdministration},
-    response::AdminResponses,
-};
+use crate::admin::execute::NodeAdministration;
 
 /// Repositories restored at a time.
 const REPOSITORIES_AT_A_TIME: usize = 4;
@@ -54,7 +51,6 @@ pub struct RestoredRepository {
     pub repaired: usize,
 }
 
-
 impl NodeAdministration {
     pub(in crate::admin) async fn restore(
         &self,
@@ -75,8 +71,8 @@ impl NodeAdministration {
         let all = backup.repositories.len();
         let restoring = stream::iter(backup.repositories.clone()).map(|repository| {
             let executor = self.clone();
-let files = Arc::clone(&files);
-let options = options(request);
+            let files = Arc::clone(&files);
+            let options = options(request);
             let replaced = projects.replaced_project_of(repository.name.as_str());
             let replaced = replaced.filter(|_| request.repositories.is_empty()).map(str::to_owned);
             async move { executor.restore_one(&files, &repository, options, replaced).await }

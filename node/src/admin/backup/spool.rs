@@ -10,10 +10,10 @@ use std::{
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::oneshot;
+use zot_admin::AdminProgress;
 use zot_backup::ContentPart;
+use zot_contract::BoxError;
 use zot_storage::{Error, Result};
-
-use crate::admin::{AdminProgress, execute::BoxError};
 
 /// Progress is reported after so many parts.
 const PROGRESS_EVERY: u64 = 500;
@@ -54,11 +54,7 @@ impl ContentSpool {
         let parts = spooling.parts;
         drop(spooling);
         if parts.is_multiple_of(PROGRESS_EVERY) {
-            on_progress(AdminProgress {
-                doing: "listing content".to_owned(),
-                done: parts,
-                all: 0,
-            });
+            on_progress(AdminProgress { doing: "listing content".to_owned(), done: parts, all: 0 });
         }
     }
 

@@ -318,6 +318,16 @@ impl AccessPolicy {
         may_update && self.is_admin(who, asked)
     }
 
+    /// Whether `adminPolicy` names any user or group.
+    pub fn names_administrators(&self) -> bool {
+        matches!(&self.basis, AccessPolicyMode::Rules(rules) if rules.admin.names_anybody())
+    }
+
+    /// Whether `adminPolicy` lists an action.
+    pub fn admin_policy_has(&self, action: RepositoryAction) -> bool {
+        matches!(&self.basis, AccessPolicyMode::Rules(rules) if rules.admin.has_action(action))
+    }
+
     /// Whether there are rules, which say who is an administrator. Without them, everyone who may
     /// do everything is one.
     pub fn has_rules(&self) -> bool {

@@ -2,21 +2,22 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
     time::Duration,
 };
 
 use anyhow::{Context as _, bail};
 use tokio::{task::JoinSet, time::timeout};
+use zot_admin::{RefusingNode, SecretAge};
 use zot_cluster::{
     ClaimKey, ClaimKeys, ClusterId, ClusterState, HashKey, Member, MemberState, NodeId,
     RepositoryPlacement,
 };
-use zot_config::{Config, cluster::ClusterConfig};
+use zot_config::cluster::ClusterConfig;
 use zot_rpc::{ClusterClient, NodeDialer, PlaneError};
 use zot_runtime::{telemetry, tls::TlsSource};
 
-use super::{ClusterArguments, MemberDetails, RefusingNode, SecretAge};
+use super::status::MemberDetails;
+use crate::named_nodes::remembered_nodes;
 
 /// How long the other nodes may take once one has responded that knows the leader.
 const OTHERS_WITHIN: Duration = Duration::from_millis(500);
@@ -61,44 +62,40 @@ impl NewestStatus {
     /// Asks the node that the user named, or else all nodes, because a node that is cut off from
     /// the others has an old state. Takes the cluster to which most of them belong, and its node
     /// with the newest state.
-    pub(super) async fn find(arguments: &ClusterArguments) -> anyhow::Result<Self> {
-        let cluster = cluster(&arguments.config)?;
-        let dialers = NodeDialers::of(&cluster)?;
+    pub(super) async fn find(
+        cluster: &ClusterConfig,
+        node: Option<&str>,
+        source: &str,
+    ) -> anyhow::Result<Self> {
+        let dialers = NodeDialers::new(cluster)?;
         let configured =
-            arguments.asked.clone().map_or_else(|| cluster.node_addresses(), |node| vec![node]);
+            node.map_or_else(|| cluster.node_addresses(), |node| vec![node.to_owned()]);
         let hash_key = HashKey::new(
             cluster.hash_key_bytes().context("`cluster.hashKey` must have 16 characters")?,
         );
         let mut responses = StatusResponses::default();
         responses.gather(&dialers, &configured).await?;
-        if responses.reported.is_empty() && arguments.asked.is_none() {
-            responses.gather(&dialers, &zot_gateway::remembered_nodes(&cluster).await?).await?;
+        if responses.reported.is_empty() && node.is_none() {
+            responses.gather(&dialers, &remembered_nodes(cluster).await?).await?;
         }
-        if arguments.asked.is_none() {
+        if node.is_none() {
             // Nodes that joined later are not in the file.
             let joined = responses.members_besides(&configured);
             responses.gather(&dialers, &joined).await?;
         }
-        responses.choose(hash_key, &arguments.config)
+        responses.choose(hash_key, source)
     }
 
-    /// Does the same, and also returns the member with this name, ID or address, and the name that
-    /// distinguishes it from the others.
-    pub(super) async fn about(
-        arguments: &ClusterArguments,
-        node: &str,
-    ) -> anyhow::Result<(Self, NodeId, String)> {
-        let asked = Self::find(arguments).await?;
+    /// Returns the member with this name, ID or address, and the name that distinguishes it from the
+    /// others.
+    pub(super) fn member(&self, node: &str) -> anyhow::Result<(NodeId, String)> {
         let is_meant = |member: &&Member| {
             member.name == node || member.address == node || member.id.to_string() == node
         };
         let meant: Vec<NodeId> =
-            asked.status.view.members.iter().filter(is_meant).map(|member| member.id).collect();
+            self.status.view.members.iter().filter(is_meant).map(|member| member.id).collect();
         match meant[..] {
-            [id] => {
-                let name = asked.status.view.name_of(id);
-                Ok((asked, id, name))
-            }
+            [id] => Ok((id, self.status.view.name_of(id))),
             [] => {
                 bail!(
                     "no node of the cluster has the name, ID or address `{node}`: `zot cluster status` lists them"
@@ -146,7 +143,7 @@ impl NewestStatus {
         for (id, share) in
             RepositoryPlacement::new(self.status.view.clone(), self.hash_key).shares()
         {
-            details.entry(id).or_default().share = Some(share);
+            details.entry(id).or_default().share = share;
         }
         details
     }
@@ -199,7 +196,7 @@ impl StatusResponses {
         others.into_iter().cloned().collect()
     }
 
-    fn choose(self, hash_key: HashKey, config: &Path) -> anyhow::Result<NewestStatus> {
+    fn choose(self, hash_key: HashKey, source: &str) -> anyhow::Result<NewestStatus> {
         let Self { reported, failed } = self;
         let clusters: Vec<Option<ClusterId>> =
             reported.iter().map(|(_, status, _)| status.view.cluster.clone()).collect();
@@ -210,6 +207,7 @@ impl StatusResponses {
             (
                 status.node,
                 MemberDetails {
+                    responds: true,
                     version: status.version.clone(),
                     secret: *secret,
                     ..MemberDetails::default()
@@ -224,21 +222,21 @@ impl StatusResponses {
             .max_by_key(|(_, status, _)| (companions(status), status.knowledge()));
         let Some((client, status, _)) = newest else {
             let reasons: Vec<String> =
-                failed.iter().map(|(address, error)| explain(address, error, config)).collect();
+                failed.iter().map(|(address, error)| explain(address, error, source)).collect();
             bail!("no node responded:\n  {}", reasons.join("\n  "));
         };
         let refusals = failed
             .into_iter()
-            .filter_map(|(address, error)| refusal(&status, address, &error, config))
+            .filter_map(|(address, error)| refusal(&status, address, &error, source))
             .collect();
         Ok(NewestStatus { client, status, refusals, reported: details, clients, hash_key })
     }
 }
 
 /// Explains why a node gave no status.
-fn explain(address: &str, error: &PlaneError, config: &Path) -> String {
+fn explain(address: &str, error: &PlaneError, source: &str) -> String {
     match error {
-        PlaneError::Disbelieved(why) => why.between(address, &config.display().to_string()),
+        PlaneError::Disbelieved(why) => why.between(address, source),
         error => format!("{address}: {}", telemetry::chain(error)),
     }
 }
@@ -249,12 +247,12 @@ fn refusal(
     status: &ClusterState,
     address: String,
     error: &PlaneError,
-    config: &Path,
+    source: &str,
 ) -> Option<RefusingNode> {
     let member = status.view.members.iter().find(|member| member.address == address);
     let name = member.map_or_else(|| address.clone(), |member| status.view.name_of(member.id));
     let (reason, is_outside) = match error {
-        PlaneError::Disbelieved(why) => (why.between(&name, &config.display().to_string()), false),
+        PlaneError::Disbelieved(why) => (why.between(&name, source), false),
         PlaneError::Refused { reason } => {
             (format!("{name} is outside the cluster: {reason}"), true)
         }
@@ -263,14 +261,8 @@ fn refusal(
     Some(RefusingNode { address, reason, is_outside })
 }
 
-fn cluster(config: &Path) -> anyhow::Result<ClusterConfig> {
-    let loaded =
-        Config::load(config).map_err(|error| anyhow::anyhow!("{}", telemetry::chain(&error)))?;
-    loaded.config.cluster.with_context(|| format!("{} has no section `cluster`", config.display()))
-}
-
 impl NodeDialers {
-    fn of(cluster: &ClusterConfig) -> anyhow::Result<Self> {
+    fn new(cluster: &ClusterConfig) -> anyhow::Result<Self> {
         let files = zot_process::plane_tls_files(cluster);
         let source = files.map(TlsSource::load).transpose()?;
         let plain =

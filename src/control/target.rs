@@ -1,0 +1,75 @@
+//! The registry on which a command acts: that of a configuration file, or one at a URL.
+
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+};
+
+use clap::{Args, Command};
+use zot_project_commands::ConnectionArguments;
+
+/// The extensions of configuration files.
+const EXTENSIONS: [&str; 4] = ["json", "yaml", "yml", "toml"];
+
+/// The arguments of commands that work with the configuration file and with a login.
+#[derive(Debug, Args)]
+pub(crate) struct TargetArguments {
+    /// The configuration file that the registry was started with. Leave it out to log in to the
+    /// registry of `--registry` or `$ZOT_REGISTRY` as an administrator.
+    #[arg(
+        value_name = "CONFIG",
+        required = true,
+        conflicts_with_all = ["registry", "login", "password_stdin", "ca_file"]
+    )]
+    pub(super) config: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArguments,
+}
+
+/// Whether a command line is for a registry at a URL. The environment decides only if no argument
+/// can be a configuration file, so that a misspelt file never sends a command to another registry.
+pub(crate) fn is_remote(arguments: &[OsString], has_registry_variable: bool) -> bool {
+    let words: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
+    if words.iter().any(|word| word == "--registry" || word.starts_with("--registry=")) {
+        return true;
+    }
+    let names_config = words.windows(2).any(|pair| {
+        let path = Path::new(&*pair[1]);
+        let has_extension =
+            path.extension().is_some_and(|it| EXTENSIONS.iter().any(|ext| it == *ext));
+        pair[0] != "--ca-file" && (has_extension || path.exists() && !path.is_dir())
+    });
+    has_registry_variable && !names_config
+}
+
+/// Removes the positional configuration file from all commands that can do without it, so that their
+/// other arguments move up.
+pub(crate) fn without_config(command: Command) -> Command {
+    let has = |id: &str| command.get_arguments().any(|argument| argument.get_id() == id);
+    if has("config") && has("registry") {
+        // clap cannot remove an argument.
+        command.mut_arg("config", |argument| argument.long("config").required(false).hide(true))
+    } else {
+        command.mut_subcommands(without_config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_environment_decides_only_without_a_configuration_file() {
+        let remote = |line: &str, has_variable| {
+            is_remote(&line.split(' ').map(OsString::from).collect::<Vec<_>>(), has_variable)
+        };
+        assert!(remote("zot retention plan app --registry=r.example", false));
+        assert!(remote("zot retention plan app --ca-file Cargo.lock", true));
+        // A directory is no configuration file.
+        assert!(remote("zot retention plan gateway", true));
+        assert!(!remote("zot retention plan app", false));
+        assert!(!remote("zot retention confirm missing.yaml", true));
+        assert!(!remote("zot retention confirm Cargo.lock", true));
+        assert!(!remote("zot retention confirm /dev/null", true));
+    }
+}
