@@ -26,6 +26,8 @@ const SOON_IN: u32 = 3;
 #[derive(Debug)]
 pub(crate) struct DynamoConnection {
     pub(crate) client: Client,
+    /// The endpoint or the region, in words.
+    pub(crate) server: String,
     pub(crate) counters: Arc<DynamoCallCounters>,
     pub(crate) budget: DynamoRetryBudget,
     pub(crate) admission: CallAdmission,
@@ -60,7 +62,8 @@ impl DynamoConnection {
         let client = Client::from_conf(builder.build());
         let (counters, budget, silence) = Default::default();
         let admission = CallAdmission::new(options.attempt_timeout / SOON_IN);
-        Ok(Self { client, counters, budget, admission, silence, options, clock })
+        let server = describe(&shared);
+        Ok(Self { client, server, counters, budget, admission, silence, options, clock })
     }
 }
 
@@ -77,6 +80,16 @@ async fn shared_config(config: &DynamoDb, options: &DynamoOptions) -> SdkConfig 
         loader = loader.credentials_provider(SharedCredentialsProvider::new(keys.0.clone()));
     }
     loader.load().await
+}
+
+fn describe(shared: &SdkConfig) -> String {
+    // A URL may have a login before its host.
+    match shared.endpoint_url().and_then(|url| url.rsplit('@').next()) {
+        Some(endpoint) => format!("DynamoDB at {endpoint}"),
+        None => {
+            format!("DynamoDB in {}", shared.region().map(Region::to_string).unwrap_or_default())
+        }
+    }
 }
 
 fn named(value: Option<&String>) -> Option<&str> {

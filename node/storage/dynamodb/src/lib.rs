@@ -167,6 +167,10 @@ impl MetadataStore for DynamoMetadata {
         CHANGES_MAX
     }
 
+    fn server(&self) -> Option<String> {
+        Some(self.connection.server.clone())
+    }
+
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         self.apply(transaction).await
     }

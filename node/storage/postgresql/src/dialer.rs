@@ -61,7 +61,7 @@ impl PostgresDialer {
     ) -> std::result::Result<PostgresLink, PostgresFailure> {
         let credentials = self.credentials.current().await;
         let connecting = self.servers.iter().map(async |(address, settings)| {
-            let connecting = self.connect(settings.clone(), credentials.clone(), history);
+            let connecting = self.connect(address, settings.clone(), credentials.clone(), history);
             let connected = timeout(self.timeout, connecting).await;
             let connected = connected.unwrap_or(Err(PostgresFailure::Unanswered(self.timeout)));
             connected.map_err(|failure| (address.clone(), failure))
@@ -84,6 +84,7 @@ impl PostgresDialer {
 
     async fn connect(
         &self,
+        address: &str,
         mut settings: Config,
         credentials: PostgresCredentials,
         history: &PostgresHistory,
@@ -101,6 +102,7 @@ impl PostgresDialer {
         if history.is_foreign(link.timeline) && !link.has_tables(&self.schema).await? {
             return Err(PostgresFailure::NotRestored);
         }
+        link.learn_server(address).await?;
         Ok(link)
     }
 }

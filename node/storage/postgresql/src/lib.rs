@@ -185,6 +185,10 @@ impl MetadataStore for PostgresMetadata {
         self.database.pool.takeovers()
     }
 
+    fn server(&self) -> Option<String> {
+        self.database.pool.server()
+    }
+
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         self.apply(transaction).await
     }

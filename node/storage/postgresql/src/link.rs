@@ -62,6 +62,8 @@ pub(crate) struct PostgresLink {
     /// Whether the server stopped to wait for its standbys since the last query began.
     has_not_waited: Arc<AtomicBool>,
     pub(crate) timeline: PostgresTimeline,
+    /// The server in words.
+    pub(crate) server: String,
     /// A share in the count of its pool's open connections.
     pub(crate) counted: Arc<()>,
     /// The last use.
@@ -97,7 +99,8 @@ impl PostgresLink {
             }
         });
         let (timeline, counted) = Default::default();
-        Self { client, has_not_waited, timeline, counted, used: Instant::now() }
+        let server = String::new();
+        Self { client, has_not_waited, timeline, server, counted, used: Instant::now() }
     }
 
     /// Learns the timeline of the server. Fails if it is a standby.
@@ -109,6 +112,17 @@ impl PostgresLink {
         let system = self.value("SELECT system_identifier FROM pg_control_system()").await?;
         self.timeline = PostgresTimeline { system, number: self.value(TIMELINE).await? };
         if self.timeline.number < 0 { Err(PostgresFailure::Standby) } else { Ok(()) }
+    }
+
+    /// Learns which server the configured `address` has led to. Call it after
+    /// [`Self::learn_timeline`].
+    pub(crate) async fn learn_server(&mut self, address: &str) -> Result<(), PostgresFailure> {
+        // On a Unix socket, the server has no address.
+        const OWN_ADDRESS: &str =
+            "SELECT coalesce(host(inet_server_addr()) || ':' || inet_server_port()::text, '')";
+        let own: String = self.value(OWN_ADDRESS).await?;
+        self.server = describe(address, &own, self.timeline);
+        Ok(())
     }
 
     /// Whether the server has the tables with all their rows. A restore of a dump creates primary
@@ -166,6 +180,21 @@ impl PostgresLink {
     }
 }
 
+/// Describes a server by the address that was dialed, and by what it reports of itself.
+fn describe(dialed: &str, own: &str, timeline: PostgresTimeline) -> String {
+    let mut text = format!("PostgreSQL at {dialed}");
+    if !own.is_empty() && own != dialed {
+        text += &format!(", server {own}");
+    }
+    if timeline.system != 0 {
+        text += &format!(", system identifier {}", timeline.system);
+    }
+    if timeline.number != 0 {
+        text += &format!(", timeline {}", timeline.number);
+    }
+    text
+}
+
 /// Whether a server refuses a function that describes it, as some managed services do.
 fn is_hidden(state: Option<&SqlState>) -> bool {
     [
@@ -176,4 +205,18 @@ fn is_hidden(state: Option<&SqlState>) -> bool {
     ]
     .iter()
     .any(|known| state == Some(known))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_described_by_what_it_reports() {
+        assert_eq!(
+            describe("db:5432", "10.0.0.2:5432", PostgresTimeline { system: 7, number: 2 }),
+            "PostgreSQL at db:5432, server 10.0.0.2:5432, system identifier 7, timeline 2"
+        );
+        assert_eq!(describe("db:5432", "", PostgresTimeline::default()), "PostgreSQL at db:5432");
+    }
 }

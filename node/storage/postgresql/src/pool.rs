@@ -38,6 +38,8 @@ pub(crate) struct PostgresPool {
     /// Each open connection has a clone.
     open: Arc<()>,
     history: watch::Sender<PostgresHistory>,
+    /// The server of the newest connection, in words.
+    server: Mutex<Option<String>>,
     warned: Mutex<Option<Instant>>,
 }
 
@@ -63,6 +65,7 @@ impl PostgresPool {
             idle: Mutex::default(),
             open: Arc::default(),
             history: watch::Sender::default(),
+            server: Mutex::default(),
             warned: Mutex::default(),
         }
     }
@@ -70,6 +73,11 @@ impl PostgresPool {
     /// Returns how often another server has become the primary since the first connection.
     pub(crate) fn takeovers(&self) -> u64 {
         self.history.borrow().takeovers
+    }
+
+    /// Describes the server of the newest connection.
+    pub(crate) fn server(&self) -> Option<String> {
+        self.server.lock().clone()
     }
 
     /// Waits for a free connection, and connects if none is open. If the server rejects one more,
@@ -119,6 +127,7 @@ impl PostgresPool {
         let history = self.history.borrow().clone();
         let mut link = self.dialer.dial(&history).await?;
         self.history.send_if_modified(|history| history.note(link.timeline));
+        *self.server.lock() = Some(link.server.clone());
         link.counted = self.open.clone();
         Ok(link)
     }

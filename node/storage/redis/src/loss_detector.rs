@@ -22,6 +22,8 @@ pub(crate) struct RedisLossDetector {
     /// The links of the connection for which the server is known.
     links: AtomicU64,
     server: Mutex<KnownServer>,
+    /// The id of `server`, whose lock is held during a check.
+    id: parking_lot::Mutex<String>,
 }
 
 #[derive(Debug)]
@@ -39,12 +41,18 @@ impl RedisLossDetector {
         Ok(Self {
             count: AtomicU64::new(0),
             links: AtomicU64::new(links),
+            id: parking_lot::Mutex::new(server.id.clone()),
             server: Mutex::new(server),
         })
     }
 
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Acquire)
+    }
+
+    /// Returns the `run_id` of the server that has the rows, if it reports one.
+    pub(crate) fn run_id(&self) -> Option<String> {
+        self.id.lock().split_whitespace().next().map(str::to_owned)
     }
 
     /// Checks which server has the rows, if it may be another one. Call it before a response is
@@ -78,6 +86,7 @@ impl RedisLossDetector {
                 "another Redis server has the metadata, or it has restarted: looking for changes that it may have lost"
             );
         }
+        self.id.lock().clone_from(&id);
         *known = KnownServer { id, seen: Instant::now() };
         self.links.store(links, Ordering::Release);
         Ok(())

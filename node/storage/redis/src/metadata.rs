@@ -246,6 +246,10 @@ impl MetadataStore for RedisMetadata {
         self.losses.count()
     }
 
+    fn server(&self) -> Option<String> {
+        self.losses.run_id().map(|id| format!("Redis with the `run_id` {id}"))
+    }
+
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         if transaction.len() > CHANGES_MAX {
             let reason = format!("it has {} changes, of {CHANGES_MAX} at most", transaction.len());

@@ -215,6 +215,10 @@ impl MetadataStore for MetadataCache {
         self.database.losses()
     }
 
+    fn server(&self) -> Option<String> {
+        self.database.server()
+    }
+
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         self.commit_revoking(transaction).await
     }

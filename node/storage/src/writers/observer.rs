@@ -9,7 +9,7 @@ use std::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use zot_macros::boxed;
-use zot_ports::writers::{ProcessAddress, WriterConflict};
+use zot_ports::writers::{DatabaseRival, ProcessAddress, WriterConflict};
 
 use super::{FAST_PERIOD, HeartbeatStores, PERIOD, SILENCE, heartbeat::Heartbeat};
 use crate::Result;
@@ -57,7 +57,7 @@ impl HeartbeatSighting {
     fn verdict(
         &self,
         sequence: u64,
-        conflict: fn(ProcessAddress) -> WriterConflict,
+        conflict: impl FnOnce(ProcessAddress) -> WriterConflict,
     ) -> Option<WriterVerdict> {
         let first = self.unmatched_since.filter(|_| self.may_be_alive())?;
         let address = self.heartbeat.address.clone();
@@ -94,13 +94,20 @@ impl ObservedWriter {
         self.is_peer() && rows.is_some_and(|(before, row)| row.sequence > before.heartbeat.sequence)
     }
 
-    fn verdicts(&self) -> impl Iterator<Item = WriterVerdict> {
+    /// `stores` are those of this process.
+    fn verdicts(&self, stores: &HeartbeatStores) -> impl Iterator<Item = WriterVerdict> {
         let of_object = self.object.as_ref().and_then(|seen| {
             let Heartbeat { sequence, is_exclusive, address, .. } = &seen.heartbeat;
             if *is_exclusive && seen.may_be_alive() {
                 return Some(WriterVerdict::Conflict(WriterConflict::Exclusive(address.clone())));
             }
-            seen.verdict(*sequence, WriterConflict::OtherDatabase)
+            seen.verdict(*sequence, |address| {
+                WriterConflict::OtherDatabase(Box::new(DatabaseRival {
+                    address,
+                    server: seen.heartbeat.database_server.clone(),
+                    own_server: stores.database_server(),
+                }))
+            })
         });
         let of_row = self
             .row
@@ -197,7 +204,7 @@ impl WriterObserver {
         }
         self.observed = Some(Instant::now());
         let severity = |verdict: &WriterVerdict| matches!(verdict, WriterVerdict::Conflict(_));
-        let verdicts = self.writers.values().flat_map(ObservedWriter::verdicts);
+        let verdicts = self.writers.values().flat_map(|writer| writer.verdicts(&self.stores));
         Ok(verdicts.max_by_key(severity).unwrap_or(WriterVerdict::Consistent))
     }
 
@@ -257,6 +264,12 @@ impl WriterObserver {
         rows.filter(|seen| seen.may_be_alive()).map(|seen| &seen.heartbeat)
     }
 
+    /// Returns the rows of the processes that count as stopped.
+    pub(super) fn silent_rows(&self) -> impl Iterator<Item = &Heartbeat> {
+        let rows = self.writers.values().filter_map(|writer| writer.row.as_ref());
+        rows.filter(|seen| !seen.may_be_alive()).map(|seen| &seen.heartbeat)
+    }
+
     /// Returns a process that may be alive, and whether that is certain.
     pub(super) fn running(&self) -> Option<(ProcessAddress, bool)> {
         let seen = self.live().max_by_key(|seen| seen.has_advanced)?;
@@ -276,10 +289,10 @@ impl WriterObserver {
     pub(super) fn earlier_rival(&self) -> Option<ProcessAddress> {
         let earlier =
             self.writers.iter().filter(|(process, _)| self.predecessors.contains(*process));
-        earlier.flat_map(|(_, writer)| writer.verdicts()).find_map(|verdict| match verdict {
-            WriterVerdict::Conflict(
-                WriterConflict::OtherDatabase(rival) | WriterConflict::OtherBucket(rival),
-            ) => Some(rival),
+        let mut verdicts = earlier.flat_map(|(_, writer)| writer.verdicts(&self.stores));
+        verdicts.find_map(|verdict| match verdict {
+            WriterVerdict::Conflict(WriterConflict::OtherDatabase(rival)) => Some(rival.address),
+            WriterVerdict::Conflict(WriterConflict::OtherBucket(rival)) => Some(rival),
             _ => None,
         })
     }

@@ -59,6 +59,10 @@ impl<H: CommitHook> MetadataStore for H {
         self.wrapped().losses()
     }
 
+    fn server(&self) -> Option<String> {
+        self.wrapped().server()
+    }
+
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome> {
         self.on_commit(transaction).await
     }

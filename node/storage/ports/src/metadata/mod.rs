@@ -104,6 +104,12 @@ pub trait MetadataStore: Debug + Send + Sync {
         0
     }
 
+    /// Describes the server that this process is connected to, for people and without secrets. An
+    /// address alone would not do: it may lead two processes to different servers.
+    fn server(&self) -> Option<String> {
+        None
+    }
+
     /// Applies a transaction.
     async fn commit(&self, transaction: Transaction) -> Result<CommitOutcome>;
 

@@ -11,10 +11,11 @@ use zot_macros::boxed;
 
 use crate::Result;
 
-pub use conflict::WriterConflict;
+pub use conflict::{DatabaseRival, WriterConflict};
 pub use process_address::ProcessAddress;
 
-/// The port for the heartbeats in a bucket: one small object for each process.
+/// The port for the heartbeats in a bucket: one small object for each process, which is named by a
+/// UUID. Objects with other names can be stored beside them, and are not listed.
 #[boxed]
 pub trait HeartbeatBucket: fmt::Debug + Send + Sync {
     /// Lists the processes that have a heartbeat.
