@@ -137,7 +137,8 @@ const ARROWS: &[(&str, &str)] = &[
     ("zot-proto", "zot-contract zot-oci"),
     (
         "zot-process",
-        "zot-cluster zot-config zot-http-client zot-macros zot-metrics zot-runtime zot-traces",
+        "zot-cluster zot-config zot-http-client zot-macros zot-metrics zot-oci zot-runtime \
+         zot-traces",
     ),
     ("zot-consensus", "zot-cluster zot-macros zot-runtime zot-timing"),
     ("zot-cluster", "zot-oci"),

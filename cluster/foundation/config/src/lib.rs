@@ -8,6 +8,7 @@
 //! | `rules.rs` | validation across sections |
 //! | `rule_analysis/` | finds the rules that cannot mean what they say, also for the API |
 //! | `repository_pattern/` | translates the repository patterns of all sections to `globset` |
+//! | `shared_sections.rs` | the sections that processes compare |
 //! | `without_effect.rs` | the keys that are accepted and ignored |
 //! | `distribution/` | translates Distribution's `config.yml` and variables into these keys |
 
@@ -36,6 +37,7 @@ pub mod redis;
 pub mod rule_analysis;
 pub mod rule_sentences;
 pub mod scheduler;
+pub mod shared_sections;
 pub mod storage;
 pub mod text;
 

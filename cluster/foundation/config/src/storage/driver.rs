@@ -27,6 +27,12 @@ impl StorageDriver {
     pub fn place(&self) -> String {
         self.section().place().to_string()
     }
+
+    /// The `host:port` of the service, unless it follows from other settings, such as a region.
+    #[must_use]
+    pub fn address(&self) -> Option<String> {
+        self.section().services(&KeyPath::root()).pop().map(|service| service.address)
+    }
 }
 
 #[cfg(test)]

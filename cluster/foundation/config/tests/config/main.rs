@@ -17,6 +17,7 @@ mod rule_faults;
 mod rules;
 mod schema;
 mod sessions;
+mod shared_sections;
 mod stores;
 mod users;
 mod webhooks;
