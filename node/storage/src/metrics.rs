@@ -19,3 +19,10 @@ pub(crate) static LEASE_REVOCATIONS: Counters<1> = Counters::new(
     "Writes that ended the read leases on a repository, by result: all holders confirmed, or the write waited until a lease had expired.",
     ["result"],
 );
+
+/// The processes whose configuration differs from that of this one.
+pub(crate) static DIFFERING_PROCESSES: Gauges<2> = Gauges::new(
+    "zot_config_differing_nodes",
+    "Running nodes that have another version of a configuration section than this one, by store and section.",
+    ["store", "section"],
+);

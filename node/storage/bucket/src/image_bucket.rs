@@ -83,7 +83,8 @@ impl HeartbeatBucket for BucketBlobs {
         let prefix = self.store().keys.of(WRITERS);
         let listed = self.store().bucket.list(&prefix).await?;
         let names = listed.iter().filter_map(|object| object.what.strip_prefix(&prefix));
-        // Tools that copy buckets leave objects of their own, such as one for the folder itself.
+        // The record of the last start is no heartbeat. And tools that copy buckets leave objects of
+        // their own, such as one for the folder itself.
         Ok(names.filter(|name| Uuid::try_parse(name).is_ok()).map(str::to_owned).collect())
     }
 

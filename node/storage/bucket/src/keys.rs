@@ -11,6 +11,7 @@
 //! <prefix>_zot/projects/<marker>                  says that a project exists
 //! <prefix>_zot/distribution/                      notes on what was adopted of Distribution's storage
 //! <prefix>_zot/writers/<process>                  the heartbeat of a process that has them in a database
+//! <prefix>_zot/writers/last-start.json            the last start of such a process
 //! <prefix><repository>/oci-layout, index.json     the repository as an OCI image layout: its manifests and tags
 //! <prefix><repository>/blobs/<algorithm>/<hex>    its manifests and other small content
 //! <prefix><repository>/_pointers/<algorithm>/<hex>.<size>

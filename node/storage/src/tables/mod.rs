@@ -61,6 +61,11 @@ table! {
 }
 
 table! {
+    /// The last starts of processes on the bucket, as JSON.
+    StartsTable: Writable<RawValue> = "starts";
+}
+
+table! {
     /// The processes that may cache the rows of a repository.
     ReadLeaseTable: Writable<LeaseRow> = "lease/" + (repository: RepositoryName);
 }

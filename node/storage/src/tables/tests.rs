@@ -56,6 +56,7 @@ fn samples() -> Vec<Sample> {
         sample(IdentityTable::key()),
         sample(InUseTable::key()),
         sample(HeartbeatTable::key("p")),
+        sample(StartsTable::key()),
         sample(ReadLeaseTable::key(name)),
         sample(OperationTable::key(operation)),
         sample(RepositoryTable::key(name)),

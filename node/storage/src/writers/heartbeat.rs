@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use uuid::Uuid;
 use zot_ports::{
     metadata::{MetadataStore, RawValue, RowChange},
@@ -16,8 +17,22 @@ use crate::{Result, format::complete_version, tables::HeartbeatTable};
 /// Rows read at a time.
 const ROWS_PAGE: usize = 1000;
 
+/// The name of the last start's record. It is stored beside the heartbeats, so that a replication of
+/// the bucket leaves out both, but it is no process.
+pub(super) const LAST_START: &str = "last-start.json";
+
 /// The stores of `storage.subPaths`: the place of each, by its route.
 pub type StoreRoutes = BTreeMap<String, String>;
+
+/// The settings of a process that protect or delete, by their keys in the configuration.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PublishedSettings {
+    /// A digest of each section.
+    pub digests: BTreeMap<String, String>,
+    /// The sections that other processes have to respect, in full.
+    pub rules: BTreeMap<String, Value>,
+}
 
 /// One heartbeat of a process. A process writes it to the database first, and then to the bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +53,11 @@ pub(super) struct Heartbeat {
     /// Processes that have a row and no object yet. One that finds itself here, in its own bucket,
     /// has the proof that it shares both stores with this process.
     pub(super) newcomers: Vec<String>,
+    /// The database server that the process is connected to.
+    pub(super) database_server: Option<String>,
+    /// The settings of a process that serves clients, unless it is of an older release. Only its row
+    /// has them.
+    pub(super) settings: Option<PublishedSettings>,
 }
 
 impl Heartbeat {
@@ -69,6 +89,11 @@ pub struct HeartbeatStores {
 }
 
 impl HeartbeatStores {
+    /// Describes the database server that this process is connected to.
+    pub(super) fn database_server(&self) -> Option<String> {
+        self.metadata.as_ref()?.server()
+    }
+
     /// Reads the heartbeats in the database, by their processes.
     pub(super) async fn list_rows(&self) -> Result<BTreeMap<String, Heartbeat>> {
         let mut heartbeats = BTreeMap::new();
@@ -97,7 +122,8 @@ impl HeartbeatStores {
     }
 
     pub(super) async fn put_object(&self, heartbeat: &Heartbeat) -> Result<()> {
-        self.bucket.put_heartbeat(&heartbeat.process, heartbeat.encode()).await
+        let object = Heartbeat { settings: None, ..heartbeat.clone() }.encode();
+        self.bucket.put_heartbeat(&heartbeat.process, object).await
     }
 
     pub(super) async fn delete_row(&self, process: &str) -> Result<()> {

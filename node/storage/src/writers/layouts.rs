@@ -14,19 +14,42 @@ use zot_ports::{
     layouts::{IndexStamp, LayoutBlob, LayoutChange, LayoutStore},
 };
 
-use super::WriterGuard;
+use super::{GuardState, WriterGuard, unconfirmed};
 use crate::Result;
 
 #[derive(Debug)]
 struct GuardedLayouts {
     layouts: Arc<dyn LayoutStore>,
     guard: Arc<WriterGuard>,
+    /// Whether an observation of any age is enough.
+    is_for_rescue: bool,
 }
 
 impl WriterGuard {
     /// Wraps `layouts`, so that each change needs [`WriterGuard::expect_sole_writer`].
     pub fn guard_layouts(self: &Arc<Self>, layouts: Arc<dyn LayoutStore>) -> Arc<dyn LayoutStore> {
-        Arc::new(GuardedLayouts { layouts, guard: Arc::clone(self) })
+        Arc::new(GuardedLayouts { layouts, guard: Arc::clone(self), is_for_rescue: false })
+    }
+
+    /// Wraps `layouts` for [rescued pushes](crate::ImageLayouts::rescue_pushes_to). Without the
+    /// database nothing can be confirmed, so it is enough that this process has joined, and has found
+    /// no second writer since.
+    pub fn guard_rescue(self: &Arc<Self>, layouts: Arc<dyn LayoutStore>) -> Arc<dyn LayoutStore> {
+        Arc::new(GuardedLayouts { layouts, guard: Arc::clone(self), is_for_rescue: true })
+    }
+}
+
+impl GuardedLayouts {
+    async fn admit(&self) -> Result<()> {
+        if !self.is_for_rescue {
+            return self.guard.expect_sole_writer().await;
+        }
+        let status = self.guard.status.borrow();
+        match status.state() {
+            GuardState::Conflict(conflict) => Err(conflict.into()),
+            _ if status.has_joined => Ok(()),
+            _ => unconfirmed("this process has not joined the other writers yet"),
+        }
     }
 }
 
@@ -34,12 +57,12 @@ impl WriterGuard {
 #[boxed]
 impl LayoutStore for GuardedLayouts {
     async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
-        self.guard.expect_sole_writer().await?;
+        self.admit().await?;
         self.layouts.apply(repository, changes).await
     }
 
     async fn write_index(&self, repository: &RepositoryName, index: Bytes) -> Result<()> {
-        self.guard.expect_sole_writer().await?;
+        self.admit().await?;
         self.layouts.write_index(repository, index).await
     }
 
@@ -52,12 +75,12 @@ impl LayoutStore for GuardedLayouts {
     }
 
     async fn write_marker(&self, repository: &RepositoryName) -> Result<()> {
-        self.guard.expect_sole_writer().await?;
+        self.admit().await?;
         self.layouts.write_marker(repository).await
     }
 
     async fn remove(&self, repository: &RepositoryName) -> Result<()> {
-        self.guard.expect_sole_writer().await?;
+        self.admit().await?;
         self.layouts.remove(repository).await
     }
 

@@ -1,19 +1,19 @@
 //! The heartbeat loop of one process: it joins the writers of a store, and stays among them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use zot_ports::writers::{ProcessAddress, WriterConflict};
 use zot_runtime::telemetry::chain;
 
 use super::{
     FAST_PERIOD, GuardStatus, HeartbeatStores, PERIOD, SILENCE, StoreRoutes, WriterStanding,
-    heartbeat::Heartbeat,
+    heartbeat::{Heartbeat, PublishedSettings},
     observer::{WriterObserver, WriterVerdict},
-    routes,
+    peers::PeerDirectory,
 };
 use crate::{Error, Result, metrics};
 
@@ -45,6 +45,8 @@ pub(super) struct StoreWriter {
     stores: HeartbeatStores,
     observer: WriterObserver,
     heartbeat: Heartbeat,
+    peers: Arc<PeerDirectory>,
+    settings: watch::Receiver<Option<PublishedSettings>>,
     stage: JoinStage,
     status: watch::Sender<GuardStatus>,
     /// When the current conflict was last reported.
@@ -59,12 +61,15 @@ pub(super) struct StoreWriter {
 
 impl StoreWriter {
     pub(super) fn new(store: String, stores: HeartbeatStores, routes: Option<StoreRoutes>) -> Self {
+        let peers = Arc::new(PeerDirectory::new(store.clone(), routes.clone()));
         let heartbeat = Heartbeat { routes, ..Heartbeat::first() };
         Self {
             store,
             observer: WriterObserver::new(stores.clone(), &heartbeat),
             stores,
             heartbeat,
+            settings: peers.settings.subscribe(),
+            peers,
             stage: JoinStage::Watching,
             status: watch::Sender::default(),
             reported: None,
@@ -80,6 +85,10 @@ impl StoreWriter {
 
     pub(super) fn subscribe(&self) -> watch::Receiver<GuardStatus> {
         self.status.subscribe()
+    }
+
+    pub(super) fn peers(&self) -> Arc<PeerDirectory> {
+        Arc::clone(&self.peers)
     }
 
     /// Waits until nothing speaks against serving. A store that fails does not: it proves nothing.
@@ -118,12 +127,25 @@ impl StoreWriter {
         loop {
             let is_unconfirmed = self.status.borrow().standing == WriterStanding::Unconfirmed;
             let is_urgent = !self.is_failing && (is_unconfirmed || begun.elapsed() < STARTING);
-            sleep(if is_urgent { FAST_PERIOD } else { PERIOD }).await;
+            let due = Instant::now() + if is_urgent { FAST_PERIOD } else { PERIOD };
+            while matches!(timeout_at(due, self.settings.changed()).await, Ok(Ok(()))) {
+                self.announce_settings().await;
+            }
             self.step().await;
             if matches!(self.status.borrow().standing, WriterStanding::Refused(_)) {
                 return;
             }
         }
+    }
+
+    /// Writes new settings to the row at once, without another heartbeat.
+    async fn announce_settings(&mut self) {
+        self.heartbeat.settings = Option::clone(&self.settings.borrow_and_update());
+        if self.stage != JoinStage::Watching {
+            // The next heartbeat tries again.
+            in_time(self.stores.put_row(&self.heartbeat)).await.ok();
+        }
+        self.status.send_modify(|status| status.announced.clone_from(&self.heartbeat.settings));
     }
 
     /// Reads the heartbeats of the others and writes its own. Returns nothing if it cannot read.
@@ -140,7 +162,7 @@ impl StoreWriter {
         self.advance(&verdict);
         let standing = self.judge(&verdict, begun).await;
         let is_confirmed = matches!(standing, WriterStanding::Confirmed(_));
-        self.conclude(standing);
+        self.conclude(standing, begun);
         if !matches!(self.status.borrow().standing, WriterStanding::Refused(_)) {
             // Deletion does not depend on this: it is how a full bucket gets room again.
             let written = in_time(self.beat()).await;
@@ -227,19 +249,13 @@ impl StoreWriter {
         self.status.send_modify(|status| status.failures = (status.failures.0 + 1, why));
     }
 
-    /// Passes a standing on to the guard.
-    fn conclude(&mut self, standing: WriterStanding) {
+    /// Passes the results of an observation that began at `observed` on to the guard.
+    fn conclude(&mut self, standing: WriterStanding, observed: Instant) {
         let has_joined = self.stage == JoinStage::Joined;
         self.report(&standing);
-        let disputes = routes::find_disputes(
-            self.heartbeat.routes.as_ref(),
-            self.observer.live_rows(),
-            &self.status.borrow().disputes,
-            has_joined && self.status.borrow().has_joined,
-        );
+        self.peers.note_observation(observed, &self.observer);
         self.status.send_modify(|status| {
-            (status.standing, status.disputes, status.has_joined) =
-                (standing, disputes, has_joined);
+            (status.standing, status.has_joined) = (standing, has_joined);
         });
     }
 
@@ -272,6 +288,7 @@ impl StoreWriter {
         let newcomers = self.observer.live_rows().filter(|row| row.published == 0);
         self.heartbeat.newcomers = newcomers.map(|row| row.process.clone()).collect();
         self.heartbeat.sequence += 1;
+        self.heartbeat.database_server = self.stores.database_server();
         self.stores.put_row(&self.heartbeat).await?;
         if self.stage == JoinStage::Announced {
             return Ok(());

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use zot_macros::boxed;
 use zot_ports::writers::HeartbeatBucket;
 
+use super::heartbeat::LAST_START;
 use crate::Result;
 
 /// The heartbeats of a bucket in memory.
@@ -24,7 +25,7 @@ impl MemoryHeartbeats {
 #[boxed]
 impl HeartbeatBucket for MemoryHeartbeats {
     async fn list_heartbeats(&self) -> Result<Vec<String>> {
-        Ok(self.0.lock().keys().cloned().collect())
+        Ok(self.0.lock().keys().filter(|name| *name != LAST_START).cloned().collect())
     }
 
     async fn get_heartbeat(&self, process: &str) -> Result<Option<Bytes>> {

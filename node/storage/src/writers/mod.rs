@@ -17,7 +17,9 @@
 //! | `heartbeat.rs` | the record, and the port to the bucket |
 //! | `observer.rs` | the conclusions from the heartbeats of others |
 //! | `member.rs` | the loop of this process |
-//! | `routes.rs` | the comparison of `storage.subPaths`, which heartbeats carry |
+//! | `peers.rs`, `routes.rs` | the comparison of the settings and the routes, which heartbeats carry |
+//! | `starts.rs` | notices another database that used the bucket while no process ran |
+//! | `layouts.rs` | guards the changes of image layouts |
 //! | `exclusive.rs` | access for `zot rebuild` and `zot pair` |
 
 mod exclusive;
@@ -26,11 +28,16 @@ mod layouts;
 mod member;
 mod memory;
 mod observer;
+mod peers;
 mod routes;
+mod starts;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use tokio::{
     sync::watch,
@@ -43,11 +50,14 @@ use zot_runtime::tasks::spawn;
 
 use crate::{Error, Result};
 use member::StoreWriter;
+use peers::PeerDirectory;
 
 pub use exclusive::ExclusiveAccess;
-pub use heartbeat::{HeartbeatStores, StoreRoutes};
+pub use heartbeat::{HeartbeatStores, PublishedSettings, StoreRoutes};
 pub use memory::MemoryHeartbeats;
+pub use peers::{PeerProcess, SettingDifferences};
 pub use routes::RouteDispute;
+pub use starts::StoreStart;
 
 /// The pause between two heartbeats.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -58,6 +68,20 @@ const FAST_PERIOD: Duration = Duration::from_secs(1);
 /// How long a heartbeat stays the same before its process counts as stopped. It is also how long an
 /// observation allows deletion.
 const SILENCE: Duration = Duration::from_secs(15);
+
+/// How long a change of settings waits until the row has it.
+const ANNOUNCED_WITHIN: Duration = Duration::from_secs(2);
+
+/// What a guard knows at the moment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GuardState {
+    /// A recent observation found no second writer.
+    SoleWriter,
+    /// The process is still joining, or a store cannot be read. Deletion waits.
+    Unconfirmed,
+    /// Another process is in the way.
+    Conflict(WriterConflict),
+}
 
 /// The result of the last observation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -84,7 +108,20 @@ struct GuardStatus {
     failures: (u64, String),
     /// The last heartbeat that both stores acknowledged, and its time.
     published: Option<(u64, Instant)>,
-    disputes: routes::RouteDisputes,
+    /// The last settings that the loop has tried to write.
+    announced: Option<PublishedSettings>,
+}
+
+impl GuardStatus {
+    fn state(&self) -> GuardState {
+        match &self.standing {
+            WriterStanding::Confirmed(at) if at.elapsed() < SILENCE => GuardState::SoleWriter,
+            WriterStanding::Confirmed(_) | WriterStanding::Unconfirmed => GuardState::Unconfirmed,
+            WriterStanding::Contested(conflict)
+            | WriterStanding::Suspended(conflict)
+            | WriterStanding::Refused(conflict) => GuardState::Conflict(conflict.clone()),
+        }
+    }
 }
 
 /// A task that ends when this is dropped.
@@ -110,6 +147,8 @@ pub struct WriterGuard {
     stores: HeartbeatStores,
     process: String,
     status: watch::Receiver<GuardStatus>,
+    peers: Arc<PeerDirectory>,
+    is_start_recorded: AtomicBool,
     task: HeartbeatTask,
 }
 
@@ -127,19 +166,33 @@ impl WriterGuard {
     ) -> std::result::Result<Self, WriterConflict> {
         let mut writer = StoreWriter::new(store, stores.clone(), routes);
         writer.join().await?;
-        let (process, status) = (writer.process().to_owned(), writer.subscribe());
-        Ok(Self { stores, process, status, task: HeartbeatTask::spawn(writer.run()) })
+        Ok(Self {
+            stores,
+            process: writer.process().to_owned(),
+            status: writer.subscribe(),
+            peers: writer.peers(),
+            is_start_recorded: AtomicBool::new(false),
+            task: HeartbeatTask::spawn(writer.run()),
+        })
+    }
+
+    /// Returns the result of the last observation, without waiting.
+    pub fn state(&self) -> GuardState {
+        self.status.borrow().state()
+    }
+
+    /// Describes the database server that this process is connected to.
+    pub fn database_server(&self) -> Option<String> {
+        self.stores.database_server()
     }
 
     /// Succeeds if a recent observation found no second writer. Waits while that is undecided.
     #[boxed]
     pub async fn expect_sole_writer(&self) -> Result<()> {
-        let decide = |status: &GuardStatus| match &status.standing {
-            WriterStanding::Confirmed(at) if at.elapsed() < SILENCE => Some(Ok(())),
-            WriterStanding::Confirmed(_) | WriterStanding::Unconfirmed => None,
-            WriterStanding::Contested(conflict)
-            | WriterStanding::Suspended(conflict)
-            | WriterStanding::Refused(conflict) => Some(Err(conflict.clone().into())),
+        let decide = |status: &GuardStatus| match status.state() {
+            GuardState::SoleWriter => Some(Ok(())),
+            GuardState::Unconfirmed => None,
+            GuardState::Conflict(conflict) => Some(Err(Error::SecondWriter(conflict))),
         };
         let (mut status, mut decision) = (self.status.clone(), None);
         let failures = status.borrow().failures.0;
@@ -165,8 +218,44 @@ impl WriterGuard {
     /// Returns the dispute about the route of a repository, if there is one. `route` is only called
     /// while there are disputes.
     pub fn route_dispute(&self, route: impl FnOnce() -> Option<String>) -> Option<RouteDispute> {
-        let disputes = &self.status.borrow().disputes;
-        if disputes.is_empty() { None } else { disputes.get(&route()?).cloned() }
+        self.peers.route_dispute(route)
+    }
+
+    /// Returns the disputes about all routes.
+    pub fn route_disputes(&self) -> Vec<RouteDispute> {
+        self.peers.route_disputes()
+    }
+
+    /// Publishes the settings of this process. Waits briefly until other processes can read them.
+    #[boxed]
+    pub async fn publish(&self, settings: &PublishedSettings) {
+        if self.peers.replace_settings(settings) {
+            let mut status = self.status.clone();
+            let announced = status.wait_for(|status| status.announced.as_ref() == Some(settings));
+            drop(timeout(ANNOUNCED_WITHIN, announced).await);
+        }
+    }
+
+    /// Returns the other live processes that publish settings, as of the last heartbeat at most. It
+    /// is the same allocation until one of them changes.
+    pub fn peers(&self) -> Arc<[PeerProcess]> {
+        self.peers.peers()
+    }
+
+    /// Brings the [peers](Self::peers) and the disputes about routes up to date, with one call of the
+    /// database.
+    #[boxed]
+    pub async fn refresh_peers(&self) -> Result<()> {
+        let begun = Instant::now();
+        let mut rows = self.stores.list_rows().await?;
+        rows.remove(&self.process);
+        self.peers.note_rows(begun, &rows);
+        Ok(())
+    }
+
+    /// Returns the sections that this process has published, and a live one has another version of.
+    pub fn differences(&self) -> SettingDifferences {
+        self.peers.differences()
     }
 
     /// Returns once this process turns out to be a second writer after its start. That happens if

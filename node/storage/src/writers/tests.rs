@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tokio::time::sleep;
 use zot_macros::boxed;
 use zot_ports::{
+    layouts::MemoryLayouts,
     metadata::{MemoryMetadata, MetadataStore as _, RowCondition, RowKey, Transaction},
     writers::HeartbeatBucket,
 };
@@ -380,4 +381,81 @@ async fn peers_resume_after_a_failover_that_keeps_losing_writes_for_a_while() {
     for guard in &guards {
         guard.expect_sole_writer().await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refresh_finds_the_route_of_a_process_that_started_since_the_last_heartbeat() {
+    let site = TestSite::new();
+    let routes = Some([("/team".to_owned(), "s3://team/".to_owned())].into());
+    let first = WriterGuard::start("store".to_owned(), site.stores(), routes).await.unwrap();
+    let _second = site.peer().try_start().await.unwrap();
+    assert!(first.route_disputes().is_empty());
+    first.refresh_peers().await.unwrap();
+    assert_eq!(first.route_disputes().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_settings_reach_the_row_at_once_and_never_the_bucket() {
+    let site = TestSite::new();
+    let guards = [site.run().await, site.peer().run().await];
+    let begun = Instant::now();
+    for (guard, digest) in guards.iter().zip(["old", "new"]) {
+        let digests = [("quotas".to_owned(), digest.to_owned())].into();
+        guard.publish(&PublishedSettings { digests, ..PublishedSettings::default() }).await;
+    }
+    guards[0].refresh_peers().await.unwrap();
+    assert_eq!(begun.elapsed(), Duration::ZERO);
+    assert_eq!(guards[0].differences()["quotas"].len(), 1);
+    sleep(PERIOD * 2).await;
+    for guard in &guards {
+        assert_eq!((guard.state(), guard.differences().len()), (GuardState::SoleWriter, 1));
+        let object = site.stores().get_object(&guard.process).await.unwrap().unwrap();
+        assert_eq!(object.settings, None);
+    }
+}
+
+/// Starts and stops a process. Returns the foreign start that its database knows then.
+async fn visit(site: &TestSite) -> Option<StoreStart> {
+    let guard = site.try_start().await.unwrap();
+    guard.record_start().await.unwrap();
+    guard.leave().await;
+    guard.foreign_start().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_notices_that_another_database_has_used_the_bucket() {
+    let production = TestSite::new();
+    let guards = [production.run().await, production.peer().run().await];
+    for guard in &guards {
+        guard.record_start().await.unwrap();
+        guard.leave().await;
+    }
+    assert_eq!(visit(&production).await, None);
+    assert_eq!(
+        visit(&production.with_database_copy()).await,
+        None,
+        "it is as good as the original"
+    );
+    let found = visit(&production).await;
+    assert!(found.is_some());
+    assert_eq!(visit(&production).await, found, "the finding stays");
+    let rebuilt = TestSite::on(production.link.bucket.clone(), Arc::default());
+    assert_eq!(visit(&rebuilt).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pushes_are_rescued_without_a_confirmation_but_not_beside_a_second_writer() {
+    let site = TestSite::new();
+    let production = Arc::new(site.run().await);
+    let layouts = Arc::<MemoryLayouts>::default();
+    let usual = production.guard_layouts(layouts.clone());
+    let rescue = production.guard_rescue(layouts);
+    let name = "app".parse().unwrap();
+    site.link.set_down(true);
+    let _staging = site.with_database_copy().run().await;
+    assert!(usual.write_index(&name, Bytes::new()).await.is_err());
+    rescue.write_index(&name, Bytes::new()).await.unwrap();
+    site.link.set_down(false);
+    sleep(PERIOD * 3).await;
+    assert!(rescue.write_index(&name, Bytes::new()).await.is_err());
 }
