@@ -163,3 +163,43 @@ async fn a_dump_that_is_restored_under_running_nodes_loses_no_acknowledged_push(
     let warning = "the database lost acknowledged pushes";
     wait::until("the log reports it", async || cluster.logs().contains(warning)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3 and PostgreSQL"]
+async fn tables_that_are_dropped_under_a_running_registry_lose_no_acknowledged_push() {
+    let (mut s3, database) = tokio::join!(S3::start(), Postgres::start());
+    s3.create_bucket(BUCKET);
+    let endpoints = Endpoints {
+        s3: s3.endpoint(),
+        dynamodb: String::new(),
+        redis: String::new(),
+        postgresql: Some(database.url("postgres")),
+    };
+    let builder = Sandbox::builder().shared(&endpoints).tolerate_errors("PostgreSQL");
+    let mut sandbox = builder.start().await;
+    OUTAGE.iter().for_each(|error| sandbox.tolerate_errors(error));
+    let client = sandbox.client();
+    client.push_image("app", "v1", &image(1)).await;
+
+    // While the bucket is paused, no layout gets these pushes. Small images are in the rows only.
+    s3.process().signal(Signal::STOP);
+    for (repository, seed) in [("app", 2), ("new", 3)] {
+        client.push_image(repository, "v2", &Image::small(seed)).await;
+    }
+    let schema = sandbox.setting("/storage/cacheDriver/schema");
+    database.query(&format!("DROP SCHEMA {schema} CASCADE"));
+    s3.process().signal(Signal::CONT);
+    wait::until("both layouts are written", async || {
+        sandbox.logs().text().matches("wrote the last pushes from memory").count() == 2
+    })
+    .await;
+
+    sandbox.kill9();
+    assert_eq!(sandbox.run("rebuild").code, Some(0));
+    sandbox.restart().await;
+    let client = sandbox.client();
+    assert_pulls(&client, "app", "v1", &image(1)).await;
+    for (repository, seed) in [("app", 2), ("new", 3)] {
+        assert_pulls(&client, repository, "v2", &Image::small(seed)).await;
+    }
+}

@@ -297,7 +297,10 @@ impl Engine {
         if let Err(error) = in_time(until(40), self.pulls.save_pulls()).await {
             tracing::warn!(error = %chain(&error), "could not write the last pull statistics");
         }
-        let projected = timeout(until(70), self.layouts.project()).await.unwrap_or(Ok(()));
+        let projected = timeout(until(70), self.layouts.project()).await;
+        if !matches!(projected, Ok(Ok(()))) {
+            timeout(until(90), self.layouts.rescue_pushes()).await.ok();
+        }
         // A store with very many images is not compared whole.
         let completed =
             timeout(until(80).min(FILES_COMPARED_WITHIN), self.layouts.complete_layouts()).await;
@@ -314,7 +317,7 @@ impl Engine {
             timeout(until(98).min(HEARTBEAT_DELETED_WITHIN), guard.leave()).await.ok();
         }
         let closed = in_time(until(100), self.content.metadata.close()).await;
-        saved.and(projected).and(closed)
+        saved.and(projected.unwrap_or(Ok(()))).and(closed)
     }
 }
 

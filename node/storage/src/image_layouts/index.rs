@@ -185,6 +185,35 @@ impl LayoutIndex {
         Self { schema_version: 2, manifests, annotations }
     }
 
+    /// Builds an index without the rows: `found` with the entries of some pushes, the oldest first.
+    ///
+    /// It keeps the time of `found`. So rows that still have the pushes, and later changes, prevail.
+    pub(crate) fn with_pushes(found: Option<FoundIndex>, pushed: Vec<Descriptor>) -> Self {
+        let as_of_unix_ms = found.as_ref().map_or(0, FoundIndex::as_of_unix_ms);
+        let host = found.as_ref().and_then(FoundIndex::private_upstream);
+        let listed = found.map(|found| found.descriptors().0).unwrap_or_default();
+        let mut rows: BTreeMap<Digest, ManifestRow> = BTreeMap::new();
+        let mut targets: BTreeMap<Tag, Digest> = BTreeMap::new();
+        for entry in listed.into_iter().chain(pushed) {
+            let tag = entry.annotations.get(REFERENCE_NAME).and_then(|tag| tag.parse::<Tag>().ok());
+            targets.extend(tag.map(|tag| (tag, entry.digest)));
+            let row = rows.entry(entry.digest).or_default();
+            row.is_pinned |= entry.annotations.contains_key(PINNED);
+            row.size = entry.size;
+            row.media_type = entry.media_type;
+        }
+        let mut tags: BTreeMap<Digest, Vec<Tag>> = BTreeMap::new();
+        for (tag, digest) in targets {
+            tags.entry(digest).or_default().push(tag);
+        }
+        let manifests = rows.iter().flat_map(|(digest, row)| {
+            LayoutIndexEntry::all_of(*digest, row, tags.remove(digest).unwrap_or_default())
+        });
+        let mut index = Self::new(manifests.collect());
+        index.annotations.extend(host.map(|host| (PRIVATE.to_owned(), host)));
+        if as_of_unix_ms == 0 { index } else { index.dated(as_of_unix_ms) }
+    }
+
     /// Adds the annotation [`AS_OF`].
     pub(crate) fn dated(mut self, unix_ms: u64) -> Self {
         self.annotations.insert(AS_OF.to_owned(), unix_ms.to_string());

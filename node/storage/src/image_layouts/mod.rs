@@ -105,6 +105,22 @@ impl ImageLayouts {
         }
     }
 
+    /// Lets acknowledged pushes that are only in memory be written to `layouts` without the rows, if
+    /// those are gone. Only the first call has an effect.
+    pub fn rescue_pushes_to(&self, layouts: Arc<dyn LayoutStore>) {
+        if let Some(projector) = &self.projector {
+            projector.rescue_layouts.get_or_init(|| layouts);
+        }
+    }
+
+    /// Does that before the process stops, also if the rows are only out of reach.
+    #[boxed]
+    pub(crate) async fn rescue_pushes(&self) {
+        if let Some(projector) = &self.projector {
+            projector.rescue_pushes(true).await;
+        }
+    }
+
     /// Takes over what other tools changed in the image layouts of stores in services. Does nothing
     /// if other processes have the same rows: then those have the changes.
     #[boxed]

@@ -33,7 +33,7 @@ mod unshown;
 
 use std::{
     fmt,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -99,6 +99,8 @@ pub(crate) struct Projector {
     pub(crate) unimported: parking_lot::Mutex<Vec<RepositoryName>>,
     comparison: LayoutComparison,
     journal: PushJournal,
+    /// The layouts, as they may be written while the rows are gone.
+    pub(crate) rescue_layouts: OnceLock<Arc<dyn LayoutStore>>,
     logged_obstacles: parking_lot::Mutex<ExpiringCache<String, ()>>,
 }
 
@@ -126,6 +128,7 @@ impl Projector {
             unimported: parking_lot::Mutex::default(),
             comparison: LayoutComparison::default(),
             journal: PushJournal::default(),
+            rescue_layouts: OnceLock::new(),
             logged_obstacles: parking_lot::Mutex::new(ExpiringCache::new(OBSTACLES_MAX)),
         }
     }
@@ -247,6 +250,7 @@ impl Projector {
                 }
                 Err(error) => {
                     tracing::error!(error = %chain(&error), "could not update image layouts, trying again");
+                    self.rescue_pushes(false).await;
                     self.wake();
                     PAUSE_AFTER_ERROR
                 }

@@ -335,3 +335,43 @@ async fn what_garbage_collection_removed_does_not_come_back() {
     let registry: Arc<dyn Registry> = Arc::new(engine);
     assert_eq!(SuiteClient::new(&registry, "app").tags().await, ["v1"]);
 }
+
+/// Pushes to two repositories and deletes a tag, and drops all rows before the image layouts have
+/// that. Returns the rows.
+async fn drop_rows_under_a_process(fixture: &OlderReleaseFixture) -> MemoryBackup {
+    let engine = fixture.start().await;
+    engine.layouts.rescue_pushes_to(fixture.layouts.clone());
+    let app = client(&engine, "app");
+    push_large(&app, 1, &["a", "deleted", "latest"]).await;
+    engine.layouts.project().await.unwrap();
+    push_large(&app, 2, &["b", "latest"]).await;
+    push_large(&client(&engine, "new/app"), 3, &["v1"]).await;
+    app.delete("deleted").await.unwrap();
+    let rows = fixture.rows.backup();
+    fixture.rows.restore(&MemoryMetadata::default().backup());
+    engine.layouts.project().await.unwrap();
+    rows
+}
+
+#[tokio::test]
+async fn pushes_that_are_only_in_memory_when_all_rows_are_dropped_survive_a_rebuild() {
+    let fixture = OlderReleaseFixture::new();
+    drop_rows_under_a_process(&fixture).await;
+    let rebuilt = fixture.start().await;
+    for (repository, tag, seed) in [("app", "a", 1), ("app", "b", 2), ("new/app", "v1", 3)] {
+        pulls(&client(&rebuilt, repository), seed, tag).await;
+    }
+    let app = client(&rebuilt, "app");
+    assert_eq!(app.resolve("latest").await, app.resolve("b").await);
+}
+
+#[tokio::test]
+async fn a_rescued_index_undoes_no_deletion_if_the_rows_come_back() {
+    let fixture = OlderReleaseFixture::new();
+    let rows = drop_rows_under_a_process(&fixture).await;
+    fixture.rows.restore(&rows);
+    let engine = fixture.start().await;
+    assert_eq!(client(&engine, "app").tags().await, ["a", "b", "latest"]);
+    engine.layouts.project().await.unwrap();
+    assert_eq!(fixture.rebuilt_tags().await, ["a", "b", "latest"]);
+}

@@ -9,9 +9,10 @@
 //!   A push remembers the last such time that does not cover it.
 //!
 //! A replay follows the rules for a layout that is newer than the rows. So it never undoes a later
-//! push or deletion.
+//! push or deletion. While there are no tables to replay them to, [`rescue`] writes them to the layouts.
 
 mod record;
+mod rescue;
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -60,6 +61,8 @@ struct JournaledPush {
     index_unix_ms: u64,
     /// The earliest time at which garbage collection can have removed the image with its repository.
     collected_from_unix_ms: u64,
+    /// Whether the image has to be written to its layout if the rows are gone.
+    needs_rescue: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -183,6 +186,7 @@ impl Projector {
         }
         // Rows must not be written into tables that a restore has yet to fill.
         if complete_version(self.content.metadata.as_ref()).await?.is_none() {
+            self.rescue_pushes(false).await;
             self.wake();
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Records a push in the journal.
 
-use zot_contract::ManifestPush;
+use zot_contract::{ManifestOrigin, ManifestPush};
 use zot_oci::{Manifest, RepositoryName};
 use zot_ports::{layouts::LayoutContent, metadata::RowSet};
 
@@ -62,6 +62,9 @@ impl ImageLayouts {
                 .and_then(|home| home.value.index)
                 .map_or(0, |index| index.as_of_unix_ms),
             collected_from_unix_ms: pushed_unix_ms.saturating_add(kept_ms),
+            // A copy can be made again. And only the rows know whether its upstream is private, which
+            // the layout would have to say.
+            needs_rescue: push.origin == ManifestOrigin::Client,
         };
         let mut journal = projector.journal.0.lock();
         if journal.bytes + size > JOURNAL_BYTES_MAX {
