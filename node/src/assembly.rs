@@ -34,7 +34,8 @@ use crate::{
     admin::{self, ControlExecutor},
     events::EventHub,
     gates::{
-        GuardedRegistry, PrivateCopies, PrivateReads, ReservedNames, RoutedRegistry, route_of,
+        FirstQuorum, GuardedRegistry, PrivateCopies, PrivateReads, ReservedNames, RoutedRegistry,
+        route_of,
     },
     jobs,
     project_markers::{MarkedRegistry, ProjectMarkers},
@@ -78,6 +79,8 @@ pub struct StorageNode {
     events: Arc<EventHub>,
     /// The repositories of this node, if it belongs to a cluster.
     ownership: Option<RepositoryOwnership>,
+    /// Holds back changes until this node has seen a quorum of its cluster.
+    first_quorum: FirstQuorum,
     /// Finds vulnerabilities, if that is configured.
     scans: Option<Arc<ImageScanner>>,
     /// The cache of remote blobs, if there is one.
@@ -172,8 +175,10 @@ impl StorageNode {
         let registry = MarkedRegistry::around(registry, served);
         let scans = ImageScanner::open(config)
             .map_err(|error| OpenStoreError::new("extensions.search.cve", error))?;
+        let first_quorum = first_quorum(user, config, ownership);
         let node = Self {
-            registry: events.around(guarded(registry, &stores)),
+            registry: events.around(first_quorum.around(guarded(registry, &stores))),
+            first_quorum,
             tag_rules,
             stores,
             routes: numbers,
@@ -243,6 +248,17 @@ impl StorageNode {
             Some(refusal) => refusal,
             None => std::future::pending().await,
         }
+    }
+
+    /// Whether this node has seen a quorum of its cluster since it started, or needs none. Until then,
+    /// it refuses changes.
+    pub fn has_seen_quorum(&self) -> bool {
+        self.first_quorum.is_seen()
+    }
+
+    /// Holds back changes until this node has seen a quorum of its cluster.
+    pub(crate) fn first_quorum(&self) -> &FirstQuorum {
+        &self.first_quorum
     }
 
     /// The stores that this node shares with the other members of its cluster.
@@ -388,6 +404,16 @@ fn guarded(registry: Arc<dyn Registry>, stores: &[OpenedStore]) -> Arc<dyn Regis
     let guards = stores.iter().filter_map(|store| store.writer_guard.clone()).collect();
     let has_tree = stores.iter().any(|store| store.adoption.is_some());
     ReservedNames::around(GuardedRegistry::around(registry, guards), has_tree)
+}
+
+/// Only a member of a cluster with shared storage needs a quorum. A command acts for its operator,
+/// and with local storage no other node has the same repositories.
+fn first_quorum(
+    user: StoreUser,
+    config: &Config,
+    ownership: Option<&RepositoryOwnership>,
+) -> FirstQuorum {
+    FirstQuorum::new(user == StoreUser::Server && ownership.is_some() && config.storage.is_shared())
 }
 
 /// The engine of a store, with the options of one configuration section.

@@ -6,6 +6,7 @@ mod guarded;
 mod owned;
 mod private_copies;
 mod private_reads;
+mod quorum;
 mod reserved_names;
 mod routed;
 mod traced;
@@ -15,6 +16,7 @@ pub(crate) use self::{
     guarded::GuardedRegistry,
     private_copies::{PrivateCopies, refusal_to_expose},
     private_reads::PrivateReads,
+    quorum::FirstQuorum,
     reserved_names::ReservedNames,
     routed::{RoutedRegistry, route_of},
     traced::TracedRegistry,

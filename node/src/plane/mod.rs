@@ -5,6 +5,7 @@ mod address;
 mod caller_log;
 mod check;
 mod consensus_plane;
+mod first_quorum;
 mod hidden;
 mod named_nodes;
 mod noted_members;
@@ -273,9 +274,9 @@ fn connect_caches(
     caches
 }
 
-/// Proves that this node has the leader's stores. Also has the leader check the storage of a node
-/// that does not remember its cluster's, and remembers it then. `refused` gets the reason why this
-/// node must not use its storage, once that is known.
+/// Waits for the first quorum, and proves that this node has the leader's stores. Also has the leader
+/// check the storage of a node that does not remember its cluster's, and remembers it then. `refused`
+/// gets the reason why this node must not use its storage, once that is known.
 fn follow_stores(
     process: &ServerProcess,
     cluster: &ClusterConfig,
@@ -285,6 +286,8 @@ fn follow_stores(
     refused: watch::Sender<Option<String>>,
 ) -> anyhow::Result<()> {
     if used.storage == MemberStorage::Shared {
+        let guard = node.stores().first().and_then(|default| default.writer_guard.clone());
+        first_quorum::start(node.first_quorum().clone(), consensus.clone(), guard, &process.tasks);
         // The node holds the consensus through its ownership.
         let own = Arc::downgrade(node);
         consensus.share_store_heartbeats(move || {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::ConsensusError;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use zot_cluster::{ContentLossPolicy, MemberState};
 
 use super::network::{Cluster, PATIENCE, address, all_up, is};
@@ -39,6 +39,28 @@ async fn a_killed_follower_is_down_and_then_up_again() {
     cluster.start(follower).await;
     cluster.until(follower, |view| all_up(view, 3)).await;
     assert_eq!(cluster.node(leader).status().await.unwrap().term, before, "no election was held");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minority_that_starts_again_with_its_leader_sees_no_quorum() {
+    let mut cluster = Cluster::up(5).await;
+    let leader = cluster.leader().await;
+    let followers: Vec<usize> = (1..=5).filter(|node| *node != leader).collect();
+    for node in 1..=5 {
+        cluster.kill(node).await;
+    }
+    let minority = [leader, followers[0]];
+    for node in minority {
+        cluster.start(node).await;
+    }
+    for node in minority {
+        let waiting = cluster.node(node).wait_for_quorum();
+        assert!(timeout(Duration::from_secs(5), waiting).await.is_err(), "n{node}");
+    }
+    cluster.start(followers[1]).await;
+    for node in cluster.running() {
+        timeout(PATIENCE, cluster.node(node).wait_for_quorum()).await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,123 @@
+//! Refuses changes until a node with shared storage has seen a quorum of its cluster.
+//!
+//! The first node to start has nobody to compare its stores and routes with. If it has an old file,
+//! what it acknowledges is gone once that is corrected. The nodes of a quorum have compared theirs.
+//! A node that loses the quorum later keeps accepting changes.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{sync::watch, time::timeout};
+use zot_contract::{
+    CallContext, CallPermission, OutOfReach, Registry, RegistryCall, RegistryError, RegistryGate,
+    RegistryMethod, Result, Work,
+};
+
+/// How long a change waits for the quorum. An election takes less than half of it.
+const SEEN_WITHIN: Duration = Duration::from_secs(4);
+
+/// When a client may try again.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+const UNSEEN: &str = "this node has seen no quorum of its cluster since it started, so it cannot \
+                      tell whether it has the same stores as the other nodes: start them";
+
+/// Whether this node has seen a quorum since it started. Clones share it.
+#[derive(Debug, Clone)]
+pub(crate) struct FirstQuorum(Arc<watch::Sender<bool>>);
+
+impl FirstQuorum {
+    /// Unless it `is_needed`, it counts as seen.
+    pub(crate) fn new(is_needed: bool) -> Self {
+        Self(Arc::new(watch::Sender::new(!is_needed)))
+    }
+
+    pub(crate) fn is_seen(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    pub(crate) fn note_seen(&self) {
+        self.0.send_replace(true);
+    }
+
+    /// Waits briefly for the quorum. Returns whether it was seen.
+    pub(crate) async fn wait(&self) -> bool {
+        let mut seen = self.0.subscribe();
+        drop(timeout(SEEN_WITHIN, seen.wait_for(|is_seen| *is_seen)).await);
+        self.is_seen()
+    }
+
+    /// Wraps `registry`, unless no quorum is needed.
+    pub(crate) fn around(&self, registry: Arc<dyn Registry>) -> Arc<dyn Registry> {
+        if self.is_seen() {
+            return registry;
+        }
+        Arc::new(QuorumRegistry { registry, quorum: self.clone() })
+    }
+}
+
+/// A registry in which changes of images and projects wait for the first quorum. Pulls and logins do
+/// not.
+#[derive(Debug)]
+struct QuorumRegistry {
+    registry: Arc<dyn Registry>,
+    quorum: FirstQuorum,
+}
+
+impl RegistryGate for QuorumRegistry {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry> {
+        Ok(&*self.registry)
+    }
+
+    fn accompany<'w, T: Send + 'w>(
+        &self,
+        _: &CallContext,
+        call: RegistryCall<'_>,
+        work: Work<'w, T>,
+    ) -> Work<'w, T> {
+        let is_change = call.method == RegistryMethod::WriteProjectRows
+            || matches!(
+                call.method.permission(),
+                CallPermission::Create | CallPermission::Push | CallPermission::Delete
+            );
+        if !is_change || self.quorum.is_seen() {
+            return work;
+        }
+        let quorum = self.quorum.clone();
+        Box::pin(async move {
+            if quorum.wait().await {
+                return work.await;
+            }
+            // Another node may have seen one.
+            let source = OutOfReach::new(UNSEEN).into();
+            Err(RegistryError::Unavailable { what: "cluster", retry_after: RETRY_AFTER, source })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+    use zot_contract::{MemoryRegistry, suite::SuiteClient};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn changes_wait_briefly_for_the_first_quorum_and_pulls_do_not() {
+        let stored: Arc<dyn Registry> = Arc::new(MemoryRegistry::default());
+        let push = SuiteClient::new(&stored, "app").push_image(1, &["v1"]).await;
+        let quorum = FirstQuorum::new(true);
+        let client = SuiteClient::new(&quorum.around(stored), "app");
+
+        client.get("v1").await.unwrap();
+        let refused = client.put(push.clone()).await.unwrap_err();
+        assert!(OutOfReach::caused(&refused), "{refused}");
+        assert!(OutOfReach::caused(&client.delete("v1").await.unwrap_err()));
+
+        let electing = async {
+            sleep(SEEN_WITHIN / 2).await;
+            quorum.note_seen();
+        };
+        let (pushed, ()) = tokio::join!(client.put(push), electing);
+        pushed.unwrap();
+    }
+}
