@@ -11,6 +11,7 @@
 //! | `plane/` | cluster membership |
 //! | `project_markers/` | keeps the repositories of lost projects closed |
 //! | `retention/` | retention policies and garbage collection |
+//! | `shared_rules.rs` | exchanges the rules that protect or delete with other nodes |
 //! | `events/` | routes, formats and orders stored events |
 //! | `scans/` | schedules vulnerability scans |
 
@@ -27,6 +28,7 @@ mod project_markers;
 mod repositories;
 mod retention;
 mod scans;
+mod shared_rules;
 mod stores;
 
 pub use admin::{check::check, downgrade::downgrade, rebuild::rebuild};

@@ -22,7 +22,7 @@ use zot_runtime::{
 
 use crate::{
     StorageNode, metrics, project_markers, retention, scans,
-    stores::{OpenedStore, projects},
+    stores::{OpenedStore, keep_recording_start, projects},
 };
 
 /// How often idle uploads are looked for within the time after which they expire.
@@ -67,6 +67,12 @@ pub(crate) fn start(
             let stop = tasks.stop();
             tasks.spawn("keep-store-record", async move {
                 stop.run_until_cancelled(object.keep()).await;
+            });
+        }
+        if let Some(guard) = store.writer_guard.clone() {
+            let stop = tasks.stop();
+            tasks.spawn("record-start", async move {
+                stop.run_until_cancelled(keep_recording_start(&guard)).await;
             });
         }
         if store.orphans.is_some() {

@@ -1,11 +1,11 @@
 //! Applies a changed configuration to a running node: upstreams, quotas, webhooks, retention
 //! policies and immutable tags. Each part changes as a whole or not at all, and its jobs start
-//! again. Quotas also follow the projects.
+//! again. Quotas also follow the projects. Other nodes learn of a part once it is applied.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
-use zot_config::Config;
+use zot_config::{Config, shared_sections::SharedSection};
 use zot_contract::BoxError;
 use zot_process::record_reload;
 use zot_projects::ProjectSnapshot;
@@ -86,12 +86,22 @@ pub(crate) fn start(
                 stop.run_until_cancelled(part.follow(&node, &config, &scheduler, &all)).await;
                 record_reload(part.part.name(), part.has_failed);
             }
+            stop.run_until_cancelled(share(&node, &[SharedSection::AccessControl], &config)).await;
         }
         parts.iter().for_each(|part| part.jobs.stop().cancel());
         for part in &parts {
             part.jobs.shutdown(JOBS_STOP_WITHIN).await;
         }
     });
+}
+
+/// Publishes sections that this node has applied.
+async fn share(node: &StorageNode, sections: &[SharedSection], config: &Config) {
+    for store in node.stores() {
+        if let Some(rules) = &store.shared_rules {
+            rules.apply(sections, config).await;
+        }
+    }
 }
 
 impl RunningPart {
@@ -111,7 +121,8 @@ impl RunningPart {
         let projects = if is_quotas { quotas::project_quotas(&snapshot) } else { Vec::new() };
         if !differs && projects == self.projects {
             self.has_failed = false;
-            return;
+            // Retention also depends on the limits of projects, which are no part.
+            return share(node, part.shared_sections(), config).await;
         }
         if let Err(error) = part.apply(node, config, &snapshot, tasks).await {
             if !std::mem::replace(&mut self.has_failed, true) {
@@ -119,6 +130,7 @@ impl RunningPart {
             }
             return;
         }
+        share(node, part.shared_sections(), config).await;
         self.jobs.shutdown(JOBS_STOP_WITHIN).await;
         self.jobs = part.start_jobs(node, scheduler, differs);
         (self.config, self.projects, self.has_failed) = (Arc::clone(config), projects, false);
@@ -136,6 +148,15 @@ impl ReloadedPart {
             Self::Webhooks => "event sinks",
             Self::Retention => "retention policies",
             Self::ImmutableTags => "immutable tag rules",
+        }
+    }
+
+    fn shared_sections(self) -> &'static [SharedSection] {
+        match self {
+            Self::Upstreams | Self::Webhooks => &[],
+            Self::Quotas => &[SharedSection::Quotas],
+            Self::Retention => &[SharedSection::Retention],
+            Self::ImmutableTags => &[SharedSection::ImmutableTags],
         }
     }
 

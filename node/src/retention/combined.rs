@@ -6,7 +6,8 @@
 //! | both | a tag goes if either removes it | the file's policy decides |
 //!
 //! A project's policy removes no image that is younger than `projects.limits.minRetention`.
-//! Nothing is removed from the repositories of a project that was lost with the metadata.
+//! Nothing is removed from the repositories of a project that was lost with the metadata, nor
+//! from those whose policy is [disputed](super::dispute).
 
 use std::{
     collections::HashMap,
@@ -26,11 +27,15 @@ use zot_maintenance::{
     KnownTimes, RetentionDecision, RetentionRules, RulesInForce, UntaggedRules, rules_id,
 };
 use zot_oci::RepositoryName;
+use zot_ports::writers::ProcessAddress;
 use zot_projects::{ProjectSnapshot, RelativePatterns};
 use zot_storage::ImageTimes;
 use zot_timing::unix_ms;
 
-use super::{MissedPolicies, PolicyFaults, RetentionPolicies, RetentionPolicyRules};
+use super::{
+    MissedPolicies, PolicyFaults, RetentionPolicies, RetentionPolicyRules,
+    dispute::RetentionDispute,
+};
 
 const LOST: &str = "its project was lost";
 
@@ -41,6 +46,7 @@ pub(crate) struct CombinedRetention {
     projects: Arc<ProjectSnapshot>,
     /// The policies of the projects that were needed so far, by project.
     compiled: Mutex<HashMap<String, Vec<Arc<ProjectPolicy>>>>,
+    disputes: Vec<RetentionDispute>,
     /// When this was made, in milliseconds since the Unix epoch.
     since_unix_ms: u64,
 }
@@ -82,7 +88,20 @@ impl ProjectPolicy {
 impl CombinedRetention {
     pub(super) fn new(file: Arc<RetentionPolicies>, projects: Arc<ProjectSnapshot>) -> Self {
         let since_unix_ms = unix_ms(SystemTime::now());
-        Self { file, projects, compiled: Mutex::default(), since_unix_ms }
+        Self { file, projects, compiled: Mutex::default(), disputes: Vec::new(), since_unix_ms }
+    }
+
+    /// Keeps everything in the repositories that the `disputes` concern.
+    pub(super) fn with_disputes(self, disputes: Vec<RetentionDispute>) -> Self {
+        Self { disputes, ..self }
+    }
+
+    /// Returns a live process that has other retention settings for a repository.
+    pub(super) fn disputed_by(&self, repository: &RepositoryName) -> Option<&ProcessAddress> {
+        let dispute = self.disputes.iter().find(|dispute| {
+            dispute.concerns(&self.file, repository, self.project_policy(repository).is_some())
+        });
+        dispute.map(|dispute| &dispute.other)
     }
 
     /// Uses `policies` instead of those of a repository's project.
@@ -141,9 +160,19 @@ impl CombinedRetention {
         missed
     }
 
-    /// Whether the project of a repository was lost, and with it the rules that may keep its images.
+    /// Returns why nothing is removed from a repository, if the rules that may keep its images are
+    /// lost or disputed.
+    fn reason_to_close(&self, repository: &RepositoryName) -> Option<String> {
+        let project = self.projects.project_of(repository.as_str());
+        if project.is_some_and(|(it, _)| it.info.is_placeholder) {
+            return Some(LOST.to_owned());
+        }
+        let other = self.disputed_by(repository)?;
+        Some(format!("{other} has other retention settings for this repository"))
+    }
+
     fn is_closed(&self, repository: &RepositoryName) -> bool {
-        self.projects.project_of(repository.as_str()).is_some_and(|(it, _)| it.info.is_placeholder)
+        self.reason_to_close(repository).is_some()
     }
 
     /// The project's policy, if it decides about the untagged images of a repository.
@@ -225,8 +254,8 @@ impl RetentionRules for CombinedRetention {
         tags: &[ImageTimes],
         known: &KnownTimes,
     ) -> Vec<RetentionDecision> {
-        if self.is_closed(repository) {
-            return vec![RetentionDecision::kept(LOST); tags.len()];
+        if let Some(reason) = self.reason_to_close(repository) {
+            return vec![RetentionDecision::kept(reason); tags.len()];
         }
         let of_file = self.file.judge_tags(repository, tags, known);
         let policy = self.project_policy(repository).filter(|policy| !policy.rules.tags.is_empty());
@@ -246,8 +275,8 @@ impl RetentionRules for CombinedRetention {
         manifests: &[ImageTimes],
         known: &KnownTimes,
     ) -> Vec<RetentionDecision> {
-        if self.is_closed(repository) {
-            return vec![RetentionDecision::kept(LOST); manifests.len()];
+        if let Some(reason) = self.reason_to_close(repository) {
+            return vec![RetentionDecision::kept(reason); manifests.len()];
         }
         let judge = |policy: &RetentionPolicyRules| policy.judge_untagged(manifests, known);
         let verdicts = match self.sole_policy(repository) {

@@ -1,12 +1,18 @@
 //! Scheduled garbage collection (`storage.gc`). `zot_storage` decides what may go.
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
-use zot_config::storage::{RetentionConfig, StoreConfig, TimeWindow};
+use zot_config::{
+    shared_sections::StoreRetention,
+    storage::{RetentionConfig, StoreConfig, TimeWindow},
+};
 use zot_maintenance::{
     GarbageCollectionResult, Retention, RetentionResult, RetentionRules, Sweeper,
 };
@@ -17,8 +23,8 @@ use zot_runtime::schedule::{
 };
 use zot_timing::{now_since_epoch, unix_ms};
 
-use super::{ClockWatch, CombinedRetention, RetentionPolicies};
-use crate::{StorageNode, metrics};
+use super::{ClockWatch, CombinedRetention, RetentionPolicies, dispute::RetentionDispute};
+use crate::{StorageNode, metrics, shared_rules::SharedRules};
 
 /// How often all content is examined, to find what has no note that it may be unneeded.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -41,6 +47,7 @@ const RUN_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 /// The settings of garbage collection for a store.
 #[derive(Debug)]
 pub(crate) struct GarbageSettings {
+    delay: Duration,
     interval: Duration,
     window: Option<TimeWindow>,
     /// The beginning of the last run that did not fail.
@@ -48,32 +55,53 @@ pub(crate) struct GarbageSettings {
     policies: Mutex<Arc<RetentionPolicies>>,
     /// The section that they were made from.
     retention: Mutex<RetentionConfig>,
+    /// The rules of other processes, if the store is in a database.
+    shared: Option<Arc<SharedRules>>,
     pub(crate) clock: ClockWatch,
 }
 
 impl GarbageSettings {
     /// The settings of a store; nothing if it collects no garbage.
-    pub(crate) fn of(store: &StoreConfig) -> Result<Option<Arc<Self>>, BoxError> {
+    pub(crate) fn of(
+        store: &StoreConfig,
+        shared: Option<Arc<SharedRules>>,
+    ) -> Result<Option<Arc<Self>>, BoxError> {
         if !store.gc {
             return Ok(None);
         }
         Ok(Some(Arc::new(Self {
+            delay: store.gc_delay,
             interval: if store.gc_interval.is_zero() { NEVER } else { store.gc_interval },
             window: store.gc_time_window,
             last: Mutex::default(),
             policies: Mutex::new(Arc::new(RetentionPolicies::of(store)?)),
             retention: Mutex::new(store.retention.clone()),
+            shared,
             clock: ClockWatch::default(),
         })))
     }
 
-    /// The newest retention policies of the file and of projects. Fails if those of projects are
-    /// unknown: one of them may keep what would otherwise go.
+    /// The newest retention policies of the file and of projects, as far as no other process disputes
+    /// them. Fails if those of projects or of other processes are unknown: one of them may keep what
+    /// would otherwise go.
     pub(crate) async fn rules(
         &self,
         projects: &ProjectDirectory,
     ) -> zot_contract::Result<CombinedRetention> {
-        Ok(CombinedRetention::new(self.policies(), projects.refresh_with_placeholders().await?))
+        let projects = projects.refresh_with_placeholders().await?;
+        let peers = match &self.shared {
+            Some(shared) => shared.retention_of_peers().await?,
+            None => Vec::new(),
+        };
+        // Held, so that the policies are those of this section.
+        let retention = self.retention.lock();
+        let own = StoreRetention {
+            retention: retention.clone(),
+            gc_delay: self.delay,
+            min_retention: projects.config().limits.min_retention,
+        };
+        let disputes = peers.into_iter().filter_map(|peer| RetentionDispute::find(&own, peer));
+        Ok(CombinedRetention::new(self.policies(), projects).with_disputes(disputes.collect()))
     }
 
     /// When the next run begins, in milliseconds since the Unix epoch, if that is known.
@@ -123,7 +151,7 @@ impl GarbageSettings {
     }
 
     /// Removes what the policies of repositories do not keep, and what no tag needs any more. In a
-    /// dry run, only logs what the policies do not keep.
+    /// dry run, only logs what the policies do not keep. Skips repositories whose policy is disputed.
     pub(crate) async fn collect(
         &self,
         retention: &Retention,
@@ -132,14 +160,31 @@ impl GarbageSettings {
         on_progress: &(dyn Fn(&RepositoryName, GarbageCollectionResult) + Send + Sync),
     ) -> Result<RetentionResult, BoxError> {
         let policies = self.rules(projects).await?;
-        let retained = retention.retain(&policies, owns).await;
+        let disputed = AtomicUsize::new(0);
+        let is_agreed = |name: &RepositoryName| {
+            let Some(other) = policies.disputed_by(name) else { return true };
+            if disputed.fetch_add(1, Ordering::Relaxed) == 0 {
+                tracing::warn!(
+                    module = "retention",
+                    "garbage collection skips the repositories for which {other} has other retention settings, such as {name}: give all \
+                     nodes and commands the same file"
+                );
+            }
+            false
+        };
+        let is_retained = |name: &RepositoryName| owns(name) && is_agreed(name);
+        let retained = retention.retain(&policies, &is_retained).await;
         if policies.is_dry_run() {
             return Ok(retained?);
         }
+        // The candidates of a skipped repository stay for a later run.
+        let is_collected =
+            |name: &RepositoryName| owns(name) && policies.disputed_by(name).is_none();
         // If a policy cannot be applied, what clients deleted still goes.
-        let collected = retention.collector.collect(&policies, owns, on_progress).await?;
+        let collected = retention.collector.collect(&policies, &is_collected, on_progress).await?;
         let mut retained = retained?;
         retained.collected += collected;
+        retained.disputed = disputed.load(Ordering::Relaxed);
         Ok(retained)
     }
 }
@@ -200,6 +245,12 @@ impl Job for CollectGarbage {
         if !settings.may_begin(minute_of_day(), since_last) {
             return Ok(JobReport::nothing());
         }
+        if !self.node.first_quorum().wait().await {
+            tracing::info!(
+                "garbage collection skips a run, because this node has seen no quorum yet"
+            );
+            return Ok(JobReport::nothing());
+        }
         if store.is_replaced() {
             tracing::warn!(
                 "garbage collection skips a run, because another registry has taken over the bucket"
@@ -224,7 +275,7 @@ impl Job for CollectGarbage {
             begun.elapsed(),
             retained.as_ref().ok().map(|retained| (retained.tags, retained.collected)),
         );
-        let RetentionResult { tags, held, collected } = retained?;
+        let RetentionResult { tags, held, collected, .. } = retained?;
         metrics::held(store.place(), held);
         *settings.last.lock() = Some(begun);
         let GarbageCollectionResult { manifests, blobs, bytes } = collected;
@@ -296,7 +347,7 @@ mod tests {
         let written =
             serde_json::json!({ "storage": { "rootDirectory": "/", "retention": retention } });
         let config = Config::parse("c.json".as_ref(), &written.to_string()).unwrap().config;
-        let settings = GarbageSettings::of(&config.storage.default).unwrap().unwrap();
+        let settings = GarbageSettings::of(&config.storage.default, None).unwrap().unwrap();
         let options =
             LocalOptions { root: directory.path().to_owned(), durable: false, dedupe: true };
         let local = LocalEngine::open(&options, &|_, _| ()).await.unwrap();
@@ -329,7 +380,7 @@ mod tests {
     fn runs(interval: &str, window: &str) -> Vec<u64> {
         let written = serde_json::json!({ "storage": { "rootDirectory": "/", "gcInterval": interval, "gcTimeWindow": window } });
         let config = Config::parse("c.json".as_ref(), &written.to_string()).unwrap().config;
-        let settings = GarbageSettings::of(&config.storage.default).unwrap().unwrap();
+        let settings = GarbageSettings::of(&config.storage.default, None).unwrap().unwrap();
         let poll_period = settings.period().as_secs() / 60;
         let (mut runs, mut last) = (Vec::new(), None);
         for minute in (15 * 60..(15 + 240) * 60).step_by(usize::try_from(poll_period).unwrap()) {

@@ -4,9 +4,13 @@
 //! matches a tag decides, and one of its rules is enough to keep the tag. [`rules`] has these.
 //! `zot_storage` gathers the facts and removes. [`garbage`] says when, and [`forecast`] what is
 //! next. [`combined`] adds the policies of projects, and [`faults`] marks what faulty ones remove.
+//! [`dispute`] spares the repositories for which another node has other policies.
 
 mod clock;
 mod combined;
+mod dispute;
+#[cfg(test)]
+mod dispute_tests;
 mod fault_log;
 #[cfg(test)]
 mod fault_tests;

@@ -1,5 +1,5 @@
-//! The immutable tag rules of the file (`storage.immutableTags`) and of projects, for all stores.
-//! `zot_storage` enforces them.
+//! The immutable tag rules of the file (`storage.immutableTags`), of projects, and of the other nodes
+//! that use a store. `zot_storage` enforces them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use zot_projects::{ImmutableTagMatcher, ProjectDirectory};
 use zot_storage::{Error, ImmutableTagRules, format::FORMAT};
 
 use super::OpenedStore;
-use crate::RepositoryOwnership;
+use crate::{RepositoryOwnership, shared_rules::SharedRules};
 
 /// When a client may try again while the rules of projects are unknown.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -21,13 +21,20 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// The pause between two checks of the members' releases.
 const CHECK_MEMBERS_EVERY: Duration = Duration::from_secs(10);
 
-/// All immutable tag rules that this node enforces.
+/// The immutable tag rules that this node has for all its stores.
 #[derive(Debug)]
 pub(crate) struct NodeTagRules {
     file: RwLock<ImmutableTagMatcher>,
     projects: ProjectDirectory,
     /// Absent outside a cluster.
     members: Option<RepositoryOwnership>,
+}
+
+/// The rules of one store: a tag is immutable if this node says so, or another live one.
+#[derive(Debug)]
+struct StoreTagRules {
+    node: Arc<NodeTagRules>,
+    shared: Option<Arc<SharedRules>>,
 }
 
 impl NodeTagRules {
@@ -41,7 +48,9 @@ impl NodeTagRules {
         let file = RwLock::new(ImmutableTagMatcher::new(&config.storage.all.immutable_tags));
         let rules = Arc::new(Self { file, projects: projects.clone(), members: members.cloned() });
         for store in stores {
-            store.engine.immutable_tags.enforce_immutable_tags(Arc::clone(&rules) as _);
+            let of_store =
+                StoreTagRules { node: Arc::clone(&rules), shared: store.shared_rules.clone() };
+            store.engine.immutable_tags.enforce_immutable_tags(Arc::new(of_store));
         }
         rules
     }
@@ -93,20 +102,22 @@ fn unknown(error: RegistryError) -> Error {
 }
 
 #[boxed]
-impl ImmutableTagRules for NodeTagRules {
+impl ImmutableTagRules for StoreTagRules {
     async fn refresh(&self, is_destructive: bool) -> Result<(), Error> {
-        let refreshed = if is_destructive {
-            self.projects.refresh().await
-        } else {
-            self.projects.fresh().await
-        };
+        if let Some(shared) = self.shared.as_deref().filter(|_| is_destructive) {
+            shared.refresh_disputed_tag_rules().await?;
+        }
+        let projects = &self.node.projects;
+        let refreshed =
+            if is_destructive { projects.refresh().await } else { projects.fresh().await };
         refreshed.map(drop).map_err(unknown)
     }
 
     fn protection(&self, repository: &RepositoryName, tag: &Tag) -> Result<TagProtection, Error> {
         let (repository, tag) = (repository.as_str(), tag.as_str());
-        let of_file = self.file.read().protect(repository, tag, TagProtection::default());
-        let projects = self.projects.usable().map_err(unknown)?;
+        let here = self.node.file.read().protect(repository, tag, TagProtection::default());
+        let of_file = self.shared.as_ref().map_or(here, |it| it.protect(repository, tag, here));
+        let projects = self.node.projects.usable().map_err(unknown)?;
         Ok(match projects.project_of(repository) {
             Some((project, relative)) => project.immutable_tags.protect(relative, tag, of_file),
             None => of_file,

@@ -53,7 +53,7 @@ pub(crate) use marker_store::MarkerStore;
 pub(crate) use opened::OpenedStore;
 pub use rebuild_step::{RebuildProgress, RebuildStep};
 pub(crate) use services::{SharedStoreServices, too_large};
-pub(crate) use writers::StoreUser;
+pub(crate) use writers::{StoreUser, keep_recording_start};
 
 /// How long the services of a store may take to respond at the start, and the pause between two
 /// attempts.

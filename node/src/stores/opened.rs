@@ -11,7 +11,10 @@ use super::{
     bucket_lease::BucketLease, identity_object::IdentityObject, marker_store::MarkerStore,
     orphaned_bytes::OrphanedBytes,
 };
-use crate::retention::{CollectingStore, GarbageSettings};
+use crate::{
+    retention::{CollectingStore, GarbageSettings},
+    shared_rules::SharedRules,
+};
 
 /// An open store.
 #[derive(Debug)]
@@ -28,6 +31,8 @@ pub(crate) struct OpenedStore {
     pub(crate) holder: Option<Arc<BucketLease>>,
     /// Knows whether another registry uses the bucket or the database; `None` without a database.
     pub(crate) writer_guard: Option<Arc<WriterGuard>>,
+    /// The rules of the other processes that use the database; `None` without one.
+    pub(crate) shared_rules: Option<Arc<SharedRules>>,
     /// How garbage is collected; nothing if it is not.
     pub(crate) garbage: Option<Arc<GarbageSettings>>,
     /// Finds and removes bytes in a remote store that no upload and no row refers to.

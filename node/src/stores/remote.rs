@@ -74,6 +74,7 @@ pub(super) async fn open(
         writer_guard: writer_guard.clone(),
     };
     let layouts = writer_guard.iter().fold(bucket.image_layouts(), |all, it| it.guard_layouts(all));
+    let shared_rules = writers::share_rules(config, store, user, writer_guard.clone()).await;
     let cache = store
         .database()
         .map(|_| leases::start_cache(config, user, Arc::clone(&metadata), format_check.clone()));
@@ -90,6 +91,7 @@ pub(super) async fn open(
     let (engine, found) =
         writers::leave_on_error(writer_guard.as_deref(), shared.open(progress).await).await?;
     let engine = engine.with_writer_guard(writer_guard.clone()).with_metadata_cache(cache);
+    writers::allow_rescue(&engine, &*bucket, writer_guard.as_ref());
     let place = store.place();
     adopted(&place, found);
     // A member of a cluster that does not know the uploads of the others cannot tell their bytes
@@ -101,7 +103,7 @@ pub(super) async fn open(
         unreferenced: UnreferencedBytes::default(),
     });
     let (engine, retention) = configured(engine, config, store)?;
-    let (identity, garbage) = (Some(identity), GarbageSettings::of(store)?);
+    let garbage = GarbageSettings::of(store, shared_rules.clone())?;
     let adoption = open_adoption(store, Some(&*bucket), &engine, format_check).boxed().await;
     Ok(OpenedStore {
         adoption: writers::leave_on_error(writer_guard.as_deref(), adoption).await?,
@@ -109,10 +111,11 @@ pub(super) async fn open(
         engine,
         retention,
         place,
-        identity,
+        identity: Some(identity),
         identity_object: Some(identity_object),
         holder,
         writer_guard,
+        shared_rules,
         garbage,
         orphans,
         markers: MarkerStore::Bucket(bucket),

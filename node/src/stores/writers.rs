@@ -1,20 +1,30 @@
 //! Connects the guard against a second writer to the stores of a configuration.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use tokio::time::{sleep, timeout};
 use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
 use zot_ports::{drivers::ImageBucket, metadata::MetadataStore};
-use zot_storage::writers::{ExclusiveAccess, HeartbeatStores, StoreRoutes, WriterGuard};
+use zot_runtime::telemetry::chain;
+use zot_storage::{
+    Engine,
+    writers::{ExclusiveAccess, GuardState, HeartbeatStores, StoreRoutes, WriterGuard},
+};
 
 use super::{drivers::database_driver, others::refuse_while_served};
+use crate::shared_rules::SharedRules;
+
+/// How long opening a store waits until its start is recorded, and the pause between later attempts.
+const START_RECORDED_WITHIN: Duration = Duration::from_secs(3);
+const RECORD_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// The purpose for which a process opens its stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StoreUser {
     /// It serves clients.
     Server,
-    /// It runs one command. Its configuration has no say in the routes of the servers.
+    /// It runs one command. Its configuration has no say in the routes and rules of the servers.
     Command,
 }
 
@@ -33,7 +43,43 @@ pub(super) async fn start_guard(
     let is_default = store.place() == config.storage.default.place();
     let routes = (is_default && user == StoreUser::Server).then(|| routes(config));
     let stores = HeartbeatStores { bucket: bucket.clone(), metadata: Some(metadata.clone()) };
-    Ok(Some(Arc::new(WriterGuard::start(store.place(), stores, routes).await?)))
+    let guard = WriterGuard::start(store.place(), stores, routes).await?;
+    // The only process records its start before it changes anything. That is no reason not to start,
+    // and a server tries again later.
+    if guard.state() == GuardState::SoleWriter && guard.last_heartbeat().is_some() {
+        timeout(START_RECORDED_WITHIN, guard.record_start()).await.ok();
+    }
+    Ok(Some(Arc::new(guard)))
+}
+
+/// Records the start of a server in its store, unless that is done.
+pub(crate) async fn keep_recording_start(guard: &WriterGuard) {
+    while let Err(error) = guard.record_start().await {
+        // The heartbeats report a store that is unavailable, and a second writer.
+        tracing::debug!(error = %chain(&error), "could not record the start in the store");
+        sleep(RECORD_AGAIN_AFTER).await;
+    }
+}
+
+/// Begins to exchange rules with the other processes of a store, if it has a guard.
+pub(super) async fn share_rules(
+    config: &Config,
+    store: &StoreConfig,
+    user: StoreUser,
+    guard: Option<Arc<WriterGuard>>,
+) -> Option<Arc<SharedRules>> {
+    Some(SharedRules::start(guard?, store.place(), user == StoreUser::Server, config).await)
+}
+
+/// Lets an engine with a guard write its last pushes to the bucket if the database loses its tables.
+pub(super) fn allow_rescue(
+    engine: &Engine,
+    bucket: &dyn ImageBucket,
+    guard: Option<&Arc<WriterGuard>>,
+) {
+    if let Some(guard) = guard {
+        engine.layouts.rescue_pushes_to(guard.guard_rescue(bucket.image_layouts()));
+    }
 }
 
 /// Deletes the heartbeat if opening the store failed, so that the next attempt need not wait for it.

@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 use zot_services::{S3, wait};
-use zot_tests::{Client, Cluster, cluster::BUCKET};
+use zot_tests::{
+    Client, Cluster, Image,
+    cluster::{BUCKET, Services},
+};
 
 use super::{
     OTHER_DATABASE, assert_pulls, assert_verify_fails_with, copy_of, image, with_postgres,
@@ -105,5 +108,78 @@ async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
     for repository in repositories("team") {
         patient.push_image(&repository, "v1", &image(3)).await;
         assert_pulls(&patient, &repository, "v1", &image(3)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
+async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_no_push() {
+    let (server, endpoints) = with_postgres().await;
+    let mut cluster = Cluster::builder().shared(&endpoints).sized(1, 3).start().await;
+    let client = cluster.gateway(0).client();
+    client.patient().push_image("other/app", "v1", &image(1)).await;
+    cluster.terminate().await;
+    let old = copy_of(&server).await;
+    let mut store = endpoints.store();
+    store["rootDirectory"] = json!(cluster.directory().join("team"));
+
+    cluster.gateway(0).spawn();
+    for (path, wrong, right) in [
+        ("/storage/cacheDriver/url", json!(old.url("postgres")), json!(server.url("postgres"))),
+        ("/storage/subPaths", json!({"/team": store}), json!({})),
+    ] {
+        restart_with(&mut cluster, CHANGED, &[(path, wrong)]).await;
+        wait::until("the node serves pulls", async || {
+            let pulled = client.get_manifest("other/app", "v1").try_send().await;
+            pulled.is_ok_and(|reply| reply.status == 200)
+        })
+        .await;
+        client.post("/v2/team/app/blobs/uploads/").await.expect(503);
+        assert!(cluster.node(CHANGED).terminate().await.success());
+        cluster.node(CHANGED).set(path, right);
+    }
+
+    cluster.start().await;
+    cluster.all_nodes_up().await;
+    let patient = client.patient();
+    patient.push_image("team/app", "v1", &image(2)).await;
+    assert_pulls(&patient, "team/app", "v1", &image(2)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
+async fn an_old_file_deletes_and_overwrites_nothing_that_another_node_protects() {
+    let keeping = |count: u32| {
+        let policy =
+            json!({"repositories": ["ci/**"], "keepTags": [{"mostRecentlyPushedCount": count}]});
+        json!({"policies": [policy], "holdFor": "0s"})
+    };
+    let builder = Cluster::builder().shared(&Services::shared_with_postgresql().await).sized(1, 2);
+    let builder = builder.set("/storage/gcInterval", "1s").set("/storage/retention", keeping(1));
+    let mut cluster = builder.prepare();
+    cluster.node(1).set("/storage/retention", keeping(100));
+    cluster.node(1).set("/storage/immutableTags", json!([{"tags": ["v*"]}]));
+    cluster.start().await;
+    cluster.all_nodes_up().await;
+
+    let client = cluster.gateway(0).client().patient();
+    let [first, second] = [1, 2].map(Image::small);
+    for repository in repositories("ci") {
+        client.push_image(&repository, "build", &first).await;
+        client.put_manifest(&repository, "v1", &first.manifest).await.expect(201);
+        client.push_image(&repository, "latest", &second).await;
+        client.put_manifest(&repository, "v1", &second.manifest).await.expect_error(403, "DENIED");
+    }
+    for warning in ["`storage.immutableTags` is not the same here", "garbage collection skips the"]
+    {
+        wait::until_logged(warning, || cluster.nodes()[0].logs()).await;
+    }
+    // The gateway has the old file too, and its commands open the stores themselves.
+    let gateway = &cluster.gateways()[0];
+    let plan = gateway.run("retention plan", &["--json"]);
+    assert!(plan.stdout.contains("has other retention settings"), "{plan:?}");
+    assert_eq!(gateway.run("gc run", &[]).code, Some(0));
+    for repository in repositories("ci") {
+        assert_eq!(client.tags(&repository).await, ["build", "latest", "v1"], "{repository}");
     }
 }

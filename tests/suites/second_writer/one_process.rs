@@ -1,7 +1,7 @@
 //! Production is one all-in-one process.
 
 use serde_json::{Value, json};
-use zot_services::{DynamoDb, Redis, wait, wrong_clock};
+use zot_services::{DynamoDb, Postgres, Redis, wait, wrong_clock};
 use zot_tests::{
     Sandbox,
     sandbox::{Builder, OUTAGE, Signal},
@@ -26,7 +26,12 @@ fn eager(storage: &Value) -> Builder {
 }
 
 /// Starts a staging registry with production's file, in which only the database server is another.
-async fn assert_staging_stays_out(production: &Sandbox, storage: &Value, server: (&str, String)) {
+/// Returns its log.
+async fn assert_staging_stays_out(
+    production: &Sandbox,
+    storage: &Value,
+    server: (&str, String),
+) -> String {
     let staging = eager(storage).set(&format!("/storage/cacheDriver/{}", server.0), server.1);
     let mut staging = staging.tolerate_errors(OTHER_DATABASE).prepare();
     let named = format!("{OTHER_DATABASE}: process {} on host", production.pid());
@@ -36,6 +41,34 @@ async fn assert_staging_stays_out(production: &Sandbox, storage: &Value, server:
     assert!(staging.logs().text().contains(&named), "{}", staging.logs());
     assert_pulls(&production.client(), "app", "v1", &image(1)).await;
     assert_eq!(production.run("gc run").code, Some(0));
+    staging.logs().to_string()
+}
+
+/// The beginning of a PostgreSQL server's description.
+fn connected_to(server: &Postgres) -> String {
+    format!("connected to PostgreSQL at 127.0.0.1:{}, system identifier", server.port())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
+async fn production_says_that_staging_has_used_its_bucket_while_it_was_stopped() {
+    const USED: &str = "another database has used this bucket";
+    let (server, endpoints) = with_postgres().await;
+    let storage = endpoints.store();
+    let mut production = eager(&storage).start().await;
+    production.restart().await;
+    assert!(production.terminate().await.success());
+    assert!(!production.logs().text().contains(USED), "{}", production.logs());
+
+    let copy = copy_of(&server).await;
+    let staging = eager(&storage).set("/storage/cacheDriver/url", copy.url("postgres"));
+    let mut staging = staging.start().await;
+    let named = format!("{USED}: process {} on host", staging.pid());
+    assert!(staging.terminate().await.success());
+    production.restart().await;
+    for text in [named, connected_to(&copy), format!("This process is {}", connected_to(&server))] {
+        wait::until_logged(&text, || production.logs()).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -51,8 +84,16 @@ async fn staging_on_a_dump_of_postgresql_and_the_same_bucket_does_not_start() {
         wait::until("another heartbeat", async || heartbeats(&server, &storage) != before).await;
     }
     let copied = heartbeats(&copy, &storage);
-    assert_staging_stays_out(&production, &storage, ("url", copy.url("postgres"))).await;
+    let log = assert_staging_stays_out(&production, &storage, ("url", copy.url("postgres"))).await;
     assert_eq!(heartbeats(&copy, &storage), copied);
+    // To this process, a replica of the bucket or a switchover of the database looks the same.
+    for advice in [
+        format!("which is {}", connected_to(&server)),
+        format!("This process is {}", connected_to(&copy)),
+        "exclude `_zot/writers/` from the replication".to_owned(),
+    ] {
+        assert!(log.contains(&advice), "{advice}: {log}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

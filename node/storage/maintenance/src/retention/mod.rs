@@ -63,6 +63,8 @@ pub struct RetentionResult {
     pub tags: usize,
     /// Repositories whose run is held.
     pub held: usize,
+    /// Repositories that the caller has left out, because another process has other rules for them.
+    pub disputed: usize,
     /// Removed manifests, with what only they needed.
     pub collected: GarbageCollectionResult,
 }
