@@ -94,12 +94,19 @@ impl NodeAdministration {
                 responses.item(&item).await?;
             }
         }
-        let RetentionResult { tags, held, .. } = outcome?;
+        let RetentionResult { tags, held, disputed, .. } = outcome?;
         let place = store.place();
         if held > 0 {
             responses
                 .remark(format!(
                     "{place}: retention is on hold in {held} of the repositories, because the rules may have a mistake: see `zot retention plan`"
+                ))
+                .await?;
+        }
+        if disputed > 0 {
+            responses
+                .remark(format!(
+                    "{place}: retention is paused in {disputed} of the repositories, because the nodes have different rules: see `zot doctor`"
                 ))
                 .await?;
         }
