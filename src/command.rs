@@ -65,6 +65,9 @@ pub(crate) enum ZotCommand {
     },
     /// Validate a configuration file, and the files and services that it names. Changes nothing.
     Verify(VerifyArguments),
+    /// Check the health of a running registry, and say what to do. Exits with 1 on a problem, and with
+    /// 0 on mere warnings.
+    Doctor(control::doctor::DoctorArguments),
     /// Print the JSON Schema of the configuration file, for completion and validation in editors.
     Schema,
     /// Exit with 0 if the registry on this host is ready for requests. For exec health checks.

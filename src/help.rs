@@ -6,7 +6,7 @@ use clap::{Command, Subcommand};
 pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Server and configuration",
-        &["serve", "init", "user", "verify", "ready", "schema", "completions"],
+        &["serve", "init", "user", "verify", "doctor", "ready", "schema", "completions"],
     ),
     ("Projects", &["project", "member", "robot", "role", "webhook", "sink", "apply", "audit"]),
     (

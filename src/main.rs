@@ -65,6 +65,7 @@ fn run_program() -> ExitCode {
                     .and(zot_gateway::check_nodes(config, arguments.offline).await)
             })
         }
+        Some(ZotCommand::Doctor(arguments)) => control::doctor::run(&arguments),
         Some(ZotCommand::Schema) => print_schema(),
         Some(ZotCommand::Ready { config }) => {
             zot_process::ready(&config, async |config| zot_gateway::ready(&config.http).await)

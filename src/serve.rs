@@ -87,6 +87,7 @@ async fn serve_clients(
     let served = ServedRegistry {
         registry: node.registry_for_others(),
         nodes: Arc::new(NodeAdministration::new(node, Arc::new(StandaloneRoles))),
+        cluster: None,
         changes: Box::new(node.changes()),
         lacks: Box::new(|| None),
         storage_overview: Arc::new(move || {

@@ -10,6 +10,14 @@ groups:
           summary: "{{ $labels.instance }} is not responding"
           action: Check its log and restart it. With shared storage, the other nodes serve its repositories meanwhile.
 
+      - alert: ZotDoctorProblem
+        expr: max by (check) (zot_doctor_findings{severity="problem"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The health check {{ $labels.check }} has found a problem"
+          action: Run `zot doctor`, or open the Operations page. Both name the cause, the consequence and the next step.
+
       - alert: ZotFailsRequests
         expr: sum(rate(zot_http_requests_total{code=~"5.."}[5m])) / sum(rate(zot_http_requests_total[5m])) > 0.01
         for: 5m

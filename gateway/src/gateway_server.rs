@@ -19,7 +19,7 @@ use zot_cluster::{ClaimKeys, ClaimSealer, GrantedActions, GrantedRights, HashKey
 use zot_config::{Config, cluster::ClusterConfig, extensions as config};
 use zot_contract::{Registry, RegistryChanges};
 use zot_macros::boxed;
-use zot_process::{ServerProcess, ShutdownStep, http_tls_files, record_reload};
+use zot_process::{ServerProcess, ShutdownStep, record_reload};
 use zot_projects::ProjectDirectory;
 use zot_redis::RedisConnection;
 use zot_rpc::NodeDialer;
@@ -27,13 +27,12 @@ use zot_runtime::{
     file_watch::{FileWatch, RELOAD_POLL},
     tasks::{BackgroundTasks, spawn},
     telemetry::chain,
-    tls::TlsSource,
 };
 use zot_search::{ImageSearch, RegistryCallScope, SearchedRegistry};
 use zot_trust::SignatureVerifier;
 
 use crate::{
-    administration::GatewayAdministration,
+    administration::{GatewayAdministration, GatewayDoctor},
     announcement::Announcement,
     audit_reports::report_changes,
     cluster_registry::{ClusterOptions, ClusterRegistry, OwnNode, RedisMemory, ViewMemory},
@@ -148,9 +147,13 @@ impl GatewayServer {
             ..ServerOptions::configured(http)
         };
         let options = options.within(process.descriptors_max);
-        let server =
-            HttpServer::bind(&http.listen_address(), tls(process)?, Arc::clone(&gateway), &options)
-                .await?;
+        let server = HttpServer::bind(
+            &http.listen_address(),
+            process.http_tls()?,
+            Arc::clone(&gateway),
+            &options,
+        )
+        .await?;
         let (address, stop) = (server.address(), CancellationToken::new());
         let serving = spawn(server.serve(stop.clone()));
         Ok(Self { gateway, address, serving, stop })
@@ -168,7 +171,7 @@ impl GatewayServer {
         process: &ServerProcess,
         served: ServedRegistry,
     ) -> anyhow::Result<()> {
-        let ServedRegistry { registry, changes, lacks, storage_overview, nodes } = served;
+        let ServedRegistry { registry, changes, lacks, storage_overview, nodes, cluster } = served;
         self.is_doing("loading authentication and access control");
         let claims = sealer(process)?;
         let (logins, renew) = (Arc::new(MemoryStore::of_logins()), Arc::default());
@@ -196,8 +199,14 @@ impl GatewayServer {
         let signatures = signatures(process, &registry, claims.clone(), Arc::new(verifier()?));
         let registry = finder.as_ref().map_or(registry, |finder| finder.search.observed_registry());
         let access = ArcSwap::from_pointee(access);
-        let administration =
-            GatewayAdministration::new(process.configurations(), Arc::clone(&registry), nodes);
+        let doctor =
+            GatewayDoctor::start(process, self.address.port(), Arc::clone(&nodes), cluster);
+        let administration = GatewayAdministration::new(
+            process.configurations(),
+            Arc::clone(&registry),
+            nodes,
+            doctor,
+        );
         let opened = GatewayServices {
             administration: Arc::new(administration),
             registry,
@@ -300,13 +309,13 @@ impl AccessReloader {
         gateway: Arc<Gateway>,
         stop: CancellationToken,
     ) {
-        let mut has_failed = false;
+        let mut failure: Option<String> = None;
         loop {
             let next = async {
                 tokio::select! {
                     changed = configurations.changed() => changed.is_ok(),
                     () = self.renew.notified() => true,
-                    () = sleep(OPEN_AGAIN), if has_failed => true,
+                    () = sleep(OPEN_AGAIN), if failure.is_some() => true,
                 }
             };
             if stop.run_until_cancelled(next).await != Some(true) {
@@ -323,15 +332,15 @@ impl AccessReloader {
                     }
                     tracing::info!("applied the new authentication and access control settings");
                     std::mem::replace(&mut keepers, tasks).shutdown(KEEPERS_MAY_TAKE).await;
-                    has_failed = false;
+                    failure = None;
                 }
                 Err(error) => {
-                    if !std::mem::replace(&mut has_failed, true) {
+                    if failure.replace(chain(&error).to_string()).is_none() {
                         tracing::error!(error = %chain(&error), "could not apply the new authentication and access control settings, retrying; the old ones stay in use");
                     }
                 }
             }
-            record_reload("access control", has_failed);
+            record_reload("access control", failure.as_deref());
         }
         keepers.shutdown(KEEPERS_MAY_TAKE).await;
     }
@@ -404,16 +413,6 @@ fn rate_limits(process: &ServerProcess) -> anyhow::Result<Option<Arc<RateLimits>
     let rate = Arc::new(RateLimits::new(settings, shared));
     process.tasks.spawn("forget-clients", Arc::clone(&rate).forget(process.tasks.stop()));
     Ok(Some(rate))
-}
-
-/// Loads the certificate, and keeps it up to date.
-fn tls(process: &ServerProcess) -> anyhow::Result<Option<Arc<TlsSource>>> {
-    let Some(files) = http_tls_files(&process.config.http) else { return Ok(None) };
-    let source = Arc::new(TlsSource::load(files)?);
-    process
-        .tasks
-        .spawn("reload-certificates", Arc::clone(&source).watch(RELOAD_POLL, process.tasks.stop()));
-    Ok(Some(source))
 }
 
 /// Waits until a storage node responds. If that takes a moment, logs the addresses of the nodes.

@@ -40,7 +40,7 @@ mod zero_copy_queue;
 pub use administration::{ClusterMembership, check_rules};
 pub use configuration::{InvalidOption, check, check_logins};
 pub use gateway_server::{GatewayServer, cluster, served_cluster};
-pub use named_nodes::{check_nodes, reach_cluster};
+pub use named_nodes::{check_nodes, diagnose_cluster, reach_cluster};
 pub use program::run_program;
 pub use ready::ready;
 pub use served_registry::{ServedRegistry, StorageOverviewSource};

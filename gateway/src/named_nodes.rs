@@ -1,11 +1,12 @@
-//! Checks for `verify` whether the nodes in a configuration still lead to their cluster, and would
-//! serve this gateway.
+//! Reaches the nodes in a configuration for commands. For `verify`, checks whether they still lead to
+//! their cluster, and would serve this gateway.
 
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
+use zot_admin::Diagnosis;
 use zot_cluster::{ClaimSealer, GrantedRights, HashKey};
 use zot_config::{Config, ConfigProblem, KeyPath, cluster::ClusterConfig};
 use zot_contract::{Catalog as _, PageRequest, Registry, RegistryError};
@@ -16,6 +17,7 @@ use zot_rpc::{LostNodes, NodeDialer, RemoteRegistry};
 use zot_runtime::{tasks::BackgroundTasks, tls::TlsSource};
 
 use crate::{
+    administration::survey_nodes,
     cluster_registry::{ClusterOptions, ClusterRegistry},
     gateway_server::memory,
     internal_context::internal_for,
@@ -118,6 +120,17 @@ pub async fn reach_cluster(
     }
     let registry: Arc<dyn Registry> = Arc::new(registry);
     Ok(registry)
+}
+
+/// Diagnoses the cluster of a configuration, without any gateway.
+///
+/// # Errors
+/// The configuration names files that cannot be read.
+#[boxed]
+pub async fn diagnose_cluster(cluster: &ClusterConfig) -> anyhow::Result<Diagnosis> {
+    let dialer = dialer(cluster)?.proving(claim_keys(cluster)?);
+    let responses = survey_nodes(&dialer, cluster.node_addresses()).await;
+    Ok(Diagnosis::of_cluster(&responses, None))
 }
 
 /// Makes connections to the nodes of a configuration, without proofs.

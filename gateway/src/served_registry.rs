@@ -24,6 +24,8 @@ pub struct ServedRegistry {
     pub storage_overview: StorageOverviewSource,
     /// Executes administrative operations on these processes.
     pub nodes: Arc<dyn Administration>,
+    /// The cluster of these processes, if there is one.
+    pub cluster: Option<ClusterRegistry>,
 }
 
 impl From<ClusterRegistry> for ServedRegistry {
@@ -31,6 +33,7 @@ impl From<ClusterRegistry> for ServedRegistry {
         let (followed, asked, overseen) = (cluster.clone(), cluster.clone(), cluster.clone());
         Self {
             nodes: Arc::new(cluster.clone()),
+            cluster: Some(cluster.clone()),
             registry: Arc::new(cluster),
             changes: Box::new(move || followed.changes()),
             lacks: Box::new(move || asked.lacks()),

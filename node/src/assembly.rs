@@ -339,6 +339,11 @@ impl StorageNode {
         Ok(names.into_iter().filter(|name| self.owns(name)).collect())
     }
 
+    /// Whether this node belongs to a cluster.
+    pub(crate) fn is_clustered(&self) -> bool {
+        self.ownership.is_some()
+    }
+
     /// Whether this node has a repository. Outside a cluster it has all.
     pub(crate) fn owns(&self, repository: &RepositoryName) -> bool {
         self.ownership.as_ref().is_none_or(|ownership| ownership.owns(repository))

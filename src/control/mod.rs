@@ -4,6 +4,7 @@
 pub(crate) mod backup;
 pub(crate) mod cluster;
 mod cluster_table;
+pub(crate) mod doctor;
 pub(crate) mod export;
 pub(crate) mod garbage;
 pub(crate) mod import;

@@ -37,7 +37,9 @@ pub(crate) fn is_remote(arguments: &[OsString], has_registry_variable: bool) -> 
         let path = Path::new(&*pair[1]);
         let has_extension =
             path.extension().is_some_and(|it| EXTENSIONS.iter().any(|ext| it == *ext));
-        pair[0] != "--ca-file" && (has_extension || path.exists() && !path.is_dir())
+        let is_other_file =
+            pair[0] == "--ca-file" || pair[0] == "--bundle" || pair[1].starts_with("--bundle=");
+        !is_other_file && (has_extension || path.exists() && !path.is_dir())
     });
     has_registry_variable && !names_config
 }
@@ -65,6 +67,10 @@ mod tests {
         };
         assert!(remote("zot retention plan app --registry=r.example", false));
         assert!(remote("zot retention plan app --ca-file Cargo.lock", true));
+        assert!(
+            remote("zot doctor --bundle a.json", true)
+                && remote("zot doctor --bundle=a.json", true)
+        );
         // A directory is no configuration file.
         assert!(remote("zot retention plan gateway", true));
         assert!(!remote("zot retention plan app", false));

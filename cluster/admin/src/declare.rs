@@ -54,7 +54,7 @@ pub struct AdminRoute {
 }
 
 /// Declares [`AdminOperation`](crate::AdminOperation) and its routes. A `local` operation has no
-/// route, and no node accepts it from another host.
+/// route, and no node accepts it from another host unless it is internal.
 macro_rules! operations {
     (
         remote {$(

@@ -10,12 +10,14 @@
 //! | `service.rs` | [`Administration`], which executes operations |
 //! | `responses.rs` | the messages of a running operation |
 //! | `merge.rs` | combines the results of several nodes |
+//! | `doctor/` | the checks of `zot doctor`, and the comparison of processes |
 //! | `schema.rs` | JSON Schemas of records, for the OpenAPI description |
 
 #[macro_use]
 mod schema;
 #[macro_use]
 mod declare;
+mod doctor;
 mod merge;
 mod operations;
 mod records;
@@ -25,12 +27,13 @@ mod service;
 mod tests;
 
 pub use declare::{AdminPermission, AdminRoute, OperationTarget};
+pub use doctor::{HealthCheck, MissingReport, NodeResponse};
 pub use merge::ResultMerger;
 pub use operations::{ADMIN_ROUTES, AdminOperation};
 pub use records::*;
 pub use responses::{
     AdminEvent, AdminMessage, AdminProgress, AdminResponses, AdminStream, HEARTBEAT_EVERY,
-    SILENCE_MAX, failure, start_operation,
+    SILENCE_MAX, collect_items, failure, start_operation,
 };
 pub use schema::JsonSchema;
 pub use service::{AdminCall, Administration};

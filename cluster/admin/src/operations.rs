@@ -3,6 +3,7 @@
 
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
+use zot_cluster::NodeId;
 use zot_contract::PastTag;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 
@@ -120,6 +121,14 @@ operations! {
         ListRefusedImages
         => RefusedImage, GET "/admin/rules/refused", Read, Gateway;
 
+        /// Checks the health of all gateways and nodes, and says what to do.
+        Diagnose
+        => Diagnosis, GET "/admin/doctor", Read, Gateway;
+
+        /// Checks the health, and adds the gateway's configuration without its secrets.
+        DiagnoseWithConfiguration
+        => Diagnosis, GET "/admin/doctor/bundle", Read, Gateway;
+
         /// Reports the nodes of the cluster, its leader and its background jobs.
         ShowCluster
         => ClusterStatus, GET "/admin/cluster/status", Read, Gateway;
@@ -167,6 +176,19 @@ operations! {
         Migrate,
         /// Ends a protection of adopted content.
         ReleaseAdopted(ReleaseRequest),
+        /// Records that a backup is complete.
+        RecordBackup,
+        /// Returns the [`ProcessReport`] of a node, and then those that gateways have sent it.
+        ReportHealth,
+        /// Gives a node the report of a gateway.
+        NoteGateway(Box<ProcessReport>),
+        /// Tells a node that a member stops or has started.
+        NoteRestart {
+            /// The member.
+            node: NodeId,
+            /// Whether it stops.
+            is_stopping: bool,
+        },
     }
 }
 
@@ -204,8 +226,13 @@ impl AdminOperation {
     pub fn is_change(&self) -> bool {
         match self.remote() {
             Some((route, _)) => route.permission != AdminPermission::Read,
-            None => !matches!(self, Self::OpenRegistry | Self::ListContent),
+            None => !matches!(self, Self::OpenRegistry | Self::ListContent) && !self.is_internal(),
         }
+    }
+
+    /// Whether it has no route, but the processes of a cluster send it to each other.
+    pub fn is_internal(&self) -> bool {
+        matches!(self, Self::ReportHealth | Self::NoteGateway(_) | Self::NoteRestart { .. })
     }
 
     /// Splits it into operations that each have one target.

@@ -7,7 +7,7 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -137,4 +137,21 @@ fn messages(
 /// Returns the messages of an operation that cannot start.
 pub fn failure(reason: impl Into<String>) -> AdminStream {
     stream::iter([AdminMessage::Failed(reason.into())]).boxed()
+}
+
+/// Waits for the end of an operation, and returns its items, or the reason why they are incomplete.
+pub async fn collect_items<T: DeserializeOwned>(
+    mut messages: AdminStream,
+) -> Result<Vec<T>, String> {
+    let mut items = Vec::new();
+    loop {
+        match messages.next().await.ok_or("the operation was cut off")? {
+            AdminMessage::Event(AdminEvent::Item(item)) => items.push(item),
+            AdminMessage::Event(_) | AdminMessage::Heartbeat {} => {}
+            AdminMessage::Failed(reason) => return Err(reason),
+            AdminMessage::Done {} => {
+                return serde_json::from_value(Value::Array(items)).map_err(|it| it.to_string());
+            }
+        }
+    }
 }

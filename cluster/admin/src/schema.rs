@@ -1,5 +1,7 @@
 //! JSON Schemas of records. They come from the declarations, so they cannot be out of date.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use zot_cluster::{ClusterId, MemberState, MemberStorage, NodeId};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
@@ -111,6 +113,7 @@ scalars! {
     "boolean": bool;
     "integer": i64, u64, usize, NodeId;
     "number": f64;
+    "object": Value;
     "string": String, Digest, ManifestReference, RepositoryName, Tag;
     "string": ClusterId, MemberState, MemberStorage;
 }
@@ -126,5 +129,11 @@ impl<T: JsonSchema> JsonSchema for Option<T> {
 impl<T: JsonSchema> JsonSchema for Vec<T> {
     fn schema() -> Value {
         json!({ "type": "array", "items": T::schema() })
+    }
+}
+
+impl<T: JsonSchema> JsonSchema for BTreeMap<String, T> {
+    fn schema() -> Value {
+        json!({ "type": "object", "additionalProperties": T::schema() })
     }
 }

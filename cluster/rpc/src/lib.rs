@@ -56,6 +56,7 @@ use std::time::Duration;
 
 pub use client::{
     ClusterClient, DEADLINE, LostNodes, PeerError, PeerTransport, RemoteRegistry, fetch_views,
+    notify_members,
 };
 pub use plane::{ClusterPlane, PlaneError, updates, views_of};
 pub use serve::{ServeError, ServeOutcome, serve, serve_connections};

@@ -1,9 +1,11 @@
-//! The administrative operations of a gateway. It executes those on pull policies and on the
-//! cluster's members itself, and passes all others to the nodes.
+//! The administrative operations of a gateway. It executes the doctor, and those on pull policies and
+//! on the cluster's members itself, and passes all others to the nodes.
 
+mod doctor;
 mod membership;
 mod newest_status;
 mod status;
+mod survey;
 
 use std::sync::Arc;
 
@@ -19,6 +21,7 @@ use zot_contract::Registry;
 use zot_macros::boxed;
 
 pub use self::membership::ClusterMembership;
+pub(crate) use self::{doctor::GatewayDoctor, survey::survey_nodes};
 use crate::pull_rules::PullRuleReport;
 
 /// The most operations at a time. Further ones fail.
@@ -29,6 +32,7 @@ pub(crate) struct GatewayAdministration {
     configurations: watch::Receiver<Arc<Config>>,
     registry: Arc<dyn Registry>,
     nodes: Arc<dyn Administration>,
+    doctor: Arc<GatewayDoctor>,
     running: Arc<Semaphore>,
 }
 
@@ -37,8 +41,28 @@ impl GatewayAdministration {
         configurations: watch::Receiver<Arc<Config>>,
         registry: Arc<dyn Registry>,
         nodes: Arc<dyn Administration>,
+        doctor: Arc<GatewayDoctor>,
     ) -> Self {
-        Self { configurations, registry, nodes, running: Arc::new(Semaphore::new(OPERATIONS_MAX)) }
+        Self {
+            configurations,
+            registry,
+            nodes,
+            doctor,
+            running: Arc::new(Semaphore::new(OPERATIONS_MAX)),
+        }
+    }
+
+    fn diagnose(&self, has_configuration: bool) -> AdminStream {
+        let config = Arc::clone(&self.configurations.borrow());
+        let doctor = Arc::clone(&self.doctor);
+        start_operation(|responses| {
+            async move {
+                let mut diagnosis = doctor.diagnose().await;
+                diagnosis.configuration = has_configuration.then(|| json!(*config));
+                responses.item(&diagnosis).await
+            }
+            .boxed()
+        })
     }
 
     fn execute_here(&self, operation: AdminOperation) -> AdminStream {
@@ -70,6 +94,11 @@ impl GatewayAdministration {
 
 impl Administration for GatewayAdministration {
     fn execute(&self, call: AdminCall) -> AdminStream {
+        // The doctor is needed most when operations hang.
+        let is_bundle = call.operation == AdminOperation::DiagnoseWithConfiguration;
+        if is_bundle || call.operation == AdminOperation::Diagnose {
+            return self.diagnose(is_bundle);
+        }
         let Ok(permit) = Arc::clone(&self.running).try_acquire_owned() else {
             return failure(format!(
                 "{OPERATIONS_MAX} administrative operations are running: wait for one to end"

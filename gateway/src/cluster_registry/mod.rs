@@ -138,6 +138,11 @@ impl ClusterRegistry {
         (!self.is_ready()).then(|| starting().unwrap_or("no storage node responds".into()))
     }
 
+    /// Returns what makes connections to nodes.
+    pub(crate) fn dialer(&self) -> &NodeDialer {
+        self.members.dialer()
+    }
+
     /// Returns the newest view.
     pub fn view(&self) -> Option<ClusterView> {
         self.directory.placement().ok().map(|placement| placement.view().clone())

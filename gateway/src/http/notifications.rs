@@ -49,11 +49,12 @@ impl RequestNotifications {
             while let Some(Ok(())) = stop.run_until_cancelled(configurations.changed()).await {
                 let config = Arc::clone(&configurations.borrow_and_update());
                 if config.extensions.events == applied.extensions.events {
-                    record_reload(RELOADED_PART, false);
+                    record_reload(RELOADED_PART, None);
                     continue;
                 }
                 let started = GatewayNotifier::start(&config, &all);
-                record_reload(RELOADED_PART, started.is_err());
+                let failure = started.as_ref().err().map(|error| chain(error).to_string());
+                record_reload(RELOADED_PART, failure.as_deref());
                 match started {
                     Ok(notifier) => {
                         current.store(notifier.map(Arc::new));

@@ -111,7 +111,7 @@ impl StorageNode {
     }
 
     /// Returns the space on the disks of this process, and in quotas.
-    async fn limited_spaces(&self) -> Vec<LimitedSpace> {
+    pub(super) async fn limited_spaces(&self) -> Vec<LimitedSpace> {
         let disks = self.disks().to_vec();
         let measured = spawn_blocking(move || {
             disks.iter().filter_map(|directory| disk(directory)).collect::<Vec<_>>()
@@ -138,7 +138,7 @@ fn disk(directory: &Path) -> Option<LimitedSpace> {
     })
 }
 
-fn job_run(name: &str, runs: JobRuns) -> JobRun {
+pub(super) fn job_run(name: &str, runs: JobRuns) -> JobRun {
     let run = JobRun {
         name: name.to_owned(),
         is_running: runs.is_running,
@@ -164,7 +164,7 @@ fn traffic(totals: TrafficTotals) -> CacheTraffic {
     CacheTraffic { name, upstream_requests, upstream_bytes, served_requests, served_bytes }
 }
 
-fn upstream(copying: &RegistryCopier) -> UpstreamActivity {
+pub(super) fn upstream(copying: &RegistryCopier) -> UpstreamActivity {
     let states = copying.states();
     let count = |is_counted: fn(&zot_sync::CopyState) -> bool| {
         states.iter().filter(|state| is_counted(state)).count() as u64

@@ -4,7 +4,7 @@
 use std::{io, path::PathBuf};
 
 use tokio::{io::BufReader, net::UnixStream};
-use zot_admin::{AdminEvent, AdminOperation};
+use zot_admin::{AdminEvent, AdminOperation, ProcessReport};
 use zot_config::Config;
 use zot_macros::boxed;
 
@@ -41,13 +41,40 @@ pub async fn send_request(
     outcome.map_err(|reason| ControlError::Failed(reason.into()))
 }
 
+/// Returns the health report of the process that runs with this configuration on this host. Opens no
+/// store.
+#[boxed]
+pub async fn report_health(config: &Config) -> Result<Vec<ProcessReport>, ControlError> {
+    let Some((directory, stream)) = connect(config).await? else {
+        let reason = if socket::directory(config).is_some() {
+            "no registry runs with this file on this host, or it is still starting"
+        } else {
+            "without `storage.rootDirectory`, the registry has no control socket"
+        };
+        return Err(ControlError::Failed(reason.into()));
+    };
+    let mut items = Vec::new();
+    let mut take = |event| {
+        if let AdminEvent::Item(item) = event {
+            items.push(item);
+        }
+    };
+    let outcome = call_process(stream, &AdminOperation::ReportHealth, &mut take)
+        .await
+        .map_err(|source| ControlError::Lost { directory, source })?;
+    outcome.map_err(|reason| ControlError::Failed(reason.into()))?;
+    serde_json::from_value(serde_json::Value::Array(items))
+        .map_err(|error| ControlError::Failed(error.into()))
+}
+
 /// Like [`send_request`], but only until `work` has ended, which takes place here meanwhile. Fails if the
-/// request ends before.
+/// request ends before. `afterwards` may name one more operation, whose failure is ignored.
 pub(super) async fn send_request_during<T>(
     config: &Config,
     request: &AdminOperation,
     take: &mut (dyn FnMut(AdminEvent) + Send),
     work: impl Future<Output = T>,
+    afterwards: fn(&T) -> Option<AdminOperation>,
 ) -> Result<T, ControlError> {
     let early = || {
         ControlError::Failed(
@@ -55,15 +82,23 @@ pub(super) async fn send_request_during<T>(
         )
     };
     let Some((directory, stream)) = connect(config).await? else {
-        return here::execute_during(config, request, take, work).await?.ok_or_else(early);
+        return here::execute_during(config, request, take, work, afterwards)
+            .await?
+            .ok_or_else(early);
     };
-    tokio::select! {
+    let outcome = tokio::select! {
         done = work => Ok(done),
         asked = call_process(stream, request, take) => match asked {
             Ok(outcome) => Err(outcome.map_or_else(|reason| ControlError::Failed(reason.into()), |()| early())),
             Err(source) => Err(ControlError::Lost { directory, source }),
         },
+    };
+    if let Some(operation) = outcome.as_ref().ok().and_then(afterwards)
+        && let Ok(Some((_, stream))) = connect(config).await
+    {
+        call_process(stream, &operation, &mut |_| {}).await.ok();
     }
+    outcome
 }
 
 /// Connects to the process, if one listens. Returns the directory of its socket too.

@@ -11,6 +11,7 @@ use zot_contract::BoxError;
 use zot_oci::RepositoryName;
 use zot_runtime::schedule::ProcessRoles;
 
+use super::health::{self, PeerNotes};
 use crate::StorageNode;
 
 /// Executes operations on the stores of this process. Clones share them.
@@ -23,6 +24,7 @@ pub struct NodeAdministration {
     pub(super) owns: Arc<dyn Fn(&RepositoryName) -> bool + Send + Sync>,
     /// Whether the process serves clients and runs jobs, and does not only execute one command.
     pub(super) is_running: bool,
+    notes: Arc<PeerNotes>,
 }
 
 impl NodeAdministration {
@@ -34,12 +36,19 @@ impl NodeAdministration {
             format: Arc::new(move || roles.format()),
             owns: Arc::new(move |name| owner.owns(name)),
             is_running: true,
+            notes: Arc::default(),
         }
     }
 
     /// For a process that has opened the stores for one command.
     pub(super) fn for_command(node: Arc<StorageNode>, format: u32) -> Self {
-        Self { node, format: Arc::new(move || format), owns: Arc::new(|_| true), is_running: false }
+        Self {
+            node,
+            format: Arc::new(move || format),
+            owns: Arc::new(|_| true),
+            is_running: false,
+            notes: Arc::default(),
+        }
     }
 
     /// Executes an operation. It may be cancelled at any `await`.
@@ -77,10 +86,25 @@ impl NodeAdministration {
             O::ReleaseAdopted(request) => self.release_adopted(request, responses).await,
             O::ListContent => self.list_content(responses).await,
             O::Restore(request) => self.restore(&request, responses).await,
+            O::RecordBackup => {
+                let default = self.node.stores().first().ok_or("no store is open")?;
+                Ok(zot_backup::record_backup(&default.engine.content).await?)
+            }
+            O::ReportHealth => health::report(&self.node, &self.notes, responses).await,
+            O::NoteGateway(report) => {
+                self.notes.note_gateway(*report);
+                Ok(())
+            }
+            O::NoteRestart { node, is_stopping } => {
+                self.notes.note_restart(node, is_stopping);
+                Ok(())
+            }
             // The listener takes the connection before. Without a process, there is none.
             O::OpenRegistry => Err("no registry runs".into()),
             O::CheckRules { .. }
             | O::ListRefusedImages
+            | O::Diagnose
+            | O::DiagnoseWithConfiguration
             | O::ShowCluster
             | O::JoinNode { .. }
             | O::DrainNode { .. }

@@ -34,7 +34,7 @@ pub(super) async fn execute(
     request: &AdminOperation,
     take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<(), ControlError> {
-    execute_during(config, request, take, pending::<()>()).await.map(drop)
+    execute_during(config, request, take, pending::<()>(), |_| None).await.map(drop)
 }
 
 /// Opens the stores, and lets `work` use them.
@@ -75,12 +75,13 @@ fn for_command(
 }
 
 /// Opens the stores and executes a request, until it or `work` has ended. Returns the result of the
-/// work if that ended first.
+/// work if that ended first, once the operation for `afterwards` has been tried.
 pub(super) async fn execute_during<T>(
     config: &Config,
     request: &AdminOperation,
     take: &mut (dyn FnMut(AdminEvent) + Send),
     work: impl Future<Output = T>,
+    afterwards: fn(&T) -> Option<AdminOperation>,
 ) -> Result<Option<T>, ControlError> {
     let is_migration = *request == AdminOperation::Migrate;
     check_metadata(config, is_migration).await?;
@@ -116,6 +117,12 @@ pub(super) async fn execute_during<T>(
         // The request sees that its receiver is gone, and releases what it holds in the stores. Its
         // result no longer matters.
         tokio::time::timeout(CLOSE_WITHIN, executing).await.ok();
+    }
+    let next = outcome.as_ref().ok().and_then(Option::as_ref).and_then(afterwards);
+    if let Some(operation) = next {
+        let (sender, _responses) = AdminResponses::channel();
+        let administration = NodeAdministration::for_command(Arc::clone(&node), format);
+        administration.run(operation.into(), sender).await.ok();
     }
     let closed = node.close(CLOSE_WITHIN).await;
     outcome.and_then(|done| closed.map(|()| done).map_err(Into::into)).map_err(ControlError::Failed)

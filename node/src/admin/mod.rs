@@ -15,6 +15,7 @@ pub(crate) mod downgrade;
 mod error;
 mod execute;
 mod garbage;
+mod health;
 mod here;
 mod listen;
 mod migration;
@@ -36,7 +37,7 @@ pub use backup::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RestoredRepository, back_up,
     list_backups, registry_origin, verify_backups,
 };
-pub use client::send_request;
+pub use client::{report_health, send_request};
 pub use error::ControlError;
 pub use execute::NodeAdministration;
 pub use here::{check_owners, create_stores};

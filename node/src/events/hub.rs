@@ -114,6 +114,24 @@ impl EventHub {
         Arc::new(WebhookTests { registry, hub: Arc::clone(self) })
     }
 
+    /// The sinks and webhooks to which this node cannot send events, each with its last response.
+    pub(crate) fn failing(&self) -> Vec<(String, String)> {
+        let mut failing = Vec::new();
+        for sink in self.sinks() {
+            let gone = sink.is_gone().then(|| "it wants no more events".to_owned());
+            failing
+                .extend(self.history.failure(sink.id).or(gone).map(|it| (sink.place.clone(), it)));
+        }
+        let snapshot = self.projects.current();
+        for project in snapshot.projects() {
+            for entry in project.webhooks().filter(|entry| entry.webhook.enable) {
+                failing
+                    .extend(self.history.failure(entry.id).map(|it| (place(project, entry), it)));
+            }
+        }
+        failing
+    }
+
     /// The sinks of the file.
     pub(super) fn sinks(&self) -> Vec<Arc<EventReceiver>> {
         self.configured.lock().receivers.clone()

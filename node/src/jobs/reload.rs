@@ -42,8 +42,8 @@ struct RunningPart {
     /// The projects that it works with. Only quotas have any.
     projects: Vec<ProjectQuota>,
     jobs: BackgroundTasks,
-    /// Whether the log says that the newest configuration cannot be applied.
-    has_failed: bool,
+    /// Why the newest configuration cannot be applied.
+    failure: Option<String>,
 }
 
 /// Starts the jobs of the parts, and applies each later configuration until the `tasks` stop.
@@ -58,13 +58,7 @@ pub(crate) fn start(
     let config = Arc::new(config.clone());
     let mut parts = [ImmutableTags, Upstreams, Quotas, Webhooks, Retention].map(|part| {
         let jobs = part.start_jobs(node, scheduler, false);
-        RunningPart {
-            part,
-            config: Arc::clone(&config),
-            projects: Vec::new(),
-            jobs,
-            has_failed: false,
-        }
+        RunningPart { part, config: Arc::clone(&config), projects: Vec::new(), jobs, failure: None }
     });
     let node = Arc::clone(node);
     let scheduler = scheduler.clone();
@@ -74,7 +68,7 @@ pub(crate) fn start(
         let mut projects = node.projects().changes();
         projects.mark_changed();
         loop {
-            let has_failed = parts.iter().any(|part| part.has_failed);
+            let has_failed = parts.iter().any(|part| part.failure.is_some());
             tokio::select! {
                 () = stop.cancelled() => break,
                 Ok(()) = configurations.changed() => {}
@@ -84,7 +78,7 @@ pub(crate) fn start(
             let config = Arc::clone(&configurations.borrow_and_update());
             for part in &mut parts {
                 stop.run_until_cancelled(part.follow(&node, &config, &scheduler, &all)).await;
-                record_reload(part.part.name(), part.has_failed);
+                record_reload(part.part.name(), part.failure.as_deref());
             }
             stop.run_until_cancelled(share(&node, &[SharedSection::AccessControl], &config)).await;
         }
@@ -120,12 +114,12 @@ impl RunningPart {
         let is_quotas = matches!(part, ReloadedPart::Quotas);
         let projects = if is_quotas { quotas::project_quotas(&snapshot) } else { Vec::new() };
         if !differs && projects == self.projects {
-            self.has_failed = false;
+            self.failure = None;
             // Retention also depends on the limits of projects, which are no part.
             return share(node, part.shared_sections(), config).await;
         }
         if let Err(error) = part.apply(node, config, &snapshot, tasks).await {
-            if !std::mem::replace(&mut self.has_failed, true) {
+            if self.failure.replace(chain(&*error).to_string()).is_none() {
                 tracing::error!(error = %chain(&*error), "could not apply the new {name}, retrying; the old ones stay in use");
             }
             return;
@@ -133,7 +127,7 @@ impl RunningPart {
         share(node, part.shared_sections(), config).await;
         self.jobs.shutdown(JOBS_STOP_WITHIN).await;
         self.jobs = part.start_jobs(node, scheduler, differs);
-        (self.config, self.projects, self.has_failed) = (Arc::clone(config), projects, false);
+        (self.config, self.projects, self.failure) = (Arc::clone(config), projects, None);
         if differs {
             tracing::info!("applied the new {name}");
         }

@@ -11,6 +11,7 @@ mod named_nodes;
 mod noted_members;
 mod ownership;
 mod project_keeper;
+mod restart_notice;
 mod revoker;
 mod segment_peers;
 mod starting;
@@ -40,9 +41,12 @@ use zot_runtime::{
 };
 use zot_storage::metadata_cache::MetadataCache;
 
-use self::{address::NodeEndpoint, consensus_plane::GrpcConsensusTransport, state_disk::StateDisk};
+use self::{
+    address::NodeEndpoint, consensus_plane::GrpcConsensusTransport, restart_notice::RestartNotice,
+    state_disk::StateDisk,
+};
 use crate::{
- NodeAdministration, StorageNode,
+    NodeAdministration, StorageNode,
     gates::{AuthorizedRegistry, OwnedRegistry, TracedRegistry},
     metrics,
 };
@@ -71,6 +75,7 @@ pub struct ClusteredNode {
     /// Cancelled when serving has ended, for any reason.
     served: CancellationToken,
     stop: CancellationToken,
+    notice: RestartNotice,
 }
 
 impl ClusteredNode {
@@ -123,6 +128,7 @@ impl ClusteredNode {
         let (place, listener) = starting.end().await?;
         metrics::follow_leader(consensus.clone());
         ownership.know_members(consensus.clone());
+        let notice = RestartNotice::start(&consensus, dialer.clone(), &process.tasks);
         let key = HashKey::new(cluster.hash_key_bytes().context("read cluster.hashKey")?);
         let storage = storage(&process.config);
         let used = ClusterStorageRecord { storage, stores };
@@ -152,7 +158,8 @@ impl ClusteredNode {
         let vouched = AuthorizedRegistry::new(owned, claims.clone()).with_projects(node.projects());
         let registry: Arc<dyn Registry> = Arc::new(TracedRegistry::new(Arc::new(vouched)));
         let administration = NodeAdministration::new(node, roles(storage, &consensus, ownership));
-        let agreement = ConsensusPlane::new(consensus.clone(), claims).serving(node, administration);
+        let agreement =
+            ConsensusPlane::new(consensus.clone(), claims).serving(node, administration);
         let services =
             PlaneServices { registry: Arc::clone(&registry), cluster: Some(Arc::new(agreement)) };
         let (stop, served) = (CancellationToken::new(), CancellationToken::new());
@@ -170,7 +177,7 @@ impl ClusteredNode {
             let _over = over;
             serving.await
         });
-        Ok(Self { consensus, registry, storage, caches, misplaced, serving, served, stop })
+        Ok(Self { consensus, registry, storage, caches, misplaced, serving, served, stop, notice })
     }
 
     /// The identity of this node in the cluster.
@@ -227,7 +234,8 @@ impl ClusteredNode {
         for cache in &self.caches {
             releases.push(cache.release_all(within));
         }
-        tokio::join!(self.consensus.step_aside(within), join_all(releases));
+        let announcing = self.notice.announce_stop(within);
+        tokio::join!(self.consensus.step_aside(within), join_all(releases), announcing);
     }
 
     /// Stops accepting calls, and lets those in progress finish. Returns how serving ended. The

@@ -57,6 +57,8 @@ pub(crate) struct GarbageSettings {
     retention: Mutex<RetentionConfig>,
     /// The rules of other processes, if the store is in a database.
     shared: Option<Arc<SharedRules>>,
+    /// The repositories in which retention was on hold at the last run.
+    held: AtomicUsize,
     pub(crate) clock: ClockWatch,
 }
 
@@ -77,6 +79,7 @@ impl GarbageSettings {
             policies: Mutex::new(Arc::new(RetentionPolicies::of(store)?)),
             retention: Mutex::new(store.retention.clone()),
             shared,
+            held: AtomicUsize::default(),
             clock: ClockWatch::default(),
         })))
     }
@@ -108,6 +111,11 @@ impl GarbageSettings {
     pub(super) fn next_run(&self, journal: &JobJournal) -> Option<u64> {
         let next_poll = journal.runs().get(CollectGarbage::NAME)?.next?;
         Some(unix_ms(next_poll + self.closed_for()?))
+    }
+
+    /// The number of repositories in which retention was on hold at the last run of this process.
+    pub(crate) fn held(&self) -> usize {
+        self.held.load(Ordering::Relaxed)
     }
 
     /// The current retention policies of the file.
@@ -183,6 +191,7 @@ impl GarbageSettings {
         // If a policy cannot be applied, what clients deleted still goes.
         let collected = retention.collector.collect(&policies, &is_collected, on_progress).await?;
         let mut retained = retained?;
+        self.held.store(retained.held, Ordering::Relaxed);
         retained.collected += collected;
         retained.disputed = disputed.load(Ordering::Relaxed);
         Ok(retained)

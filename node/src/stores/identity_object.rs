@@ -1,7 +1,13 @@
 //! Writes `_zot/store.json` again if it disappears. It is among the oldest objects of a bucket, so a
 //! lifecycle rule takes it first.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use tokio::time::sleep;
 use zot_ports::{
@@ -24,6 +30,7 @@ pub(crate) struct IdentityObject {
     pub(super) metadata: Arc<dyn MetadataStore>,
     pub(super) holder: Option<Arc<BucketLease>>,
     pub(super) writer_guard: Option<Arc<WriterGuard>>,
+    pub(super) is_rewritten: Arc<AtomicBool>,
 }
 
 impl IdentityObject {
@@ -36,6 +43,11 @@ impl IdentityObject {
                 tracing::debug!(error = %chain(&error), "could not check the record of the store");
             }
         }
+    }
+
+    /// Whether this process has had to write the object again.
+    pub(crate) fn has_disappeared(&self) -> bool {
+        self.is_rewritten.load(Ordering::Relaxed)
     }
 
     async fn write_if_missing(&self) -> Result<()> {
@@ -51,6 +63,7 @@ impl IdentityObject {
             return Ok(());
         }
         self.identity.note_in_bucket(&*self.bucket).await?;
+        self.is_rewritten.store(true, Ordering::Relaxed);
         tracing::warn!(
             object = BucketNote::Identity.object(),
             "an object of the registry has disappeared from the bucket, and was written again: check the bucket's lifecycle rules"

@@ -72,6 +72,7 @@ pub(super) async fn open(
         metadata: Arc::clone(&metadata),
         holder: holder.clone(),
         writer_guard: writer_guard.clone(),
+        is_rewritten: Arc::default(),
     };
     let layouts = writer_guard.iter().fold(bucket.image_layouts(), |all, it| it.guard_layouts(all));
     let shared_rules = writers::share_rules(config, store, user, writer_guard.clone()).await;

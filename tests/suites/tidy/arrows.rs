@@ -25,8 +25,8 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "zot-pages",
-        "zot-cluster zot-config zot-contract zot-findings zot-oci zot-projects zot-search \
-         zot-timing zot-trust",
+        "zot-admin zot-cluster zot-config zot-contract zot-findings zot-oci zot-projects \
+         zot-search zot-timing zot-trust",
     ),
     ("zot-search", "zot-contract zot-findings zot-macros zot-oci zot-runtime zot-timing zot-trust"),
     ("zot-project-commands", "zot-admin zot-config zot-http-client zot-process zot-runtime"),
@@ -140,11 +140,11 @@ const ARROWS: &[(&str, &str)] = &[
     ("zot-proto", "zot-contract zot-oci"),
     (
         "zot-process",
-        "zot-cluster zot-config zot-http-client zot-macros zot-metrics zot-oci zot-runtime \
-         zot-traces",
+        "zot-admin zot-cluster zot-config zot-http-client zot-macros zot-metrics zot-oci \
+         zot-runtime zot-timing zot-traces",
     ),
     ("zot-consensus", "zot-cluster zot-macros zot-runtime zot-timing"),
-    ("zot-admin", "zot-cluster zot-contract zot-oci zot-runtime"),
+    ("zot-admin", "zot-cluster zot-contract zot-oci zot-runtime zot-timing"),
     ("zot-cluster", "zot-oci"),
     ("zot-macros", ""),
     ("zot-redis", "zot-config zot-metrics zot-timing"),

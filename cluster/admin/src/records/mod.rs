@@ -2,6 +2,7 @@
 
 mod cluster;
 mod garbage;
+mod health;
 mod images;
 mod local;
 mod replication;
@@ -11,6 +12,7 @@ mod tags;
 
 pub use cluster::*;
 pub use garbage::*;
+pub use health::*;
 pub use images::*;
 pub use local::*;
 pub use replication::*;

@@ -4,6 +4,7 @@
 
 mod claim_keys;
 pub mod escape;
+mod health;
 mod log_disks;
 mod maintenance;
 mod metrics;
@@ -26,6 +27,7 @@ mod traces;
 mod verify;
 
 pub use claim_keys::claim_keys;
+pub use health::process_report;
 pub use maintenance::MaintenanceMode;
 pub use ready::ready;
 pub use reference::ReferenceCommand;
@@ -35,6 +37,6 @@ pub use serve::{ServerProcess, serve};
 pub use services::ReachableServices;
 pub use shutdown_steps::{ShutdownDeadline, ShutdownStep};
 pub use temporary::provide_temporary_directory;
-pub use tls::{http_tls_files, plane_tls_files};
+pub use tls::{certificate_findings, http_tls_files, plane_tls_files};
 pub use verify::{ConfigFindings, VerifyArguments, verify};
 pub use zot_config::ServerProgram;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use tokio::sync::{Notify, watch};
+use zot_admin::HealthCheck;
 use zot_config::{
     Config, LoadedConfig,
     extensions::{ExtensionsConfig, SyncConfig},
@@ -22,7 +23,9 @@ use zot_runtime::{
     telemetry::{self, LogHandle},
 };
 
-use crate::{open_access, output, reload_guard::ReloadGuard, reload_metrics::record_reload};
+use crate::{
+    health, open_access, output, reload_guard::ReloadGuard, reload_metrics::record_reload,
+};
 
 /// The pause between two checks of the file. Polling also notices when the file or a link to it is
 /// replaced.
@@ -53,7 +56,7 @@ impl ConfigWatcher {
         let current = watch::Sender::new(Arc::new(config.clone()));
         // A pipe can be read only once.
         let text = path.is_file().then(|| read_text(path).ok()).flatten().unwrap_or_default();
-        record_reload(WHOLE_FILE, false);
+        record_reload(WHOLE_FILE, None);
         Self {
             path: path.to_owned(),
             current,
@@ -112,11 +115,11 @@ impl ConfigWatcher {
             }
             Err(error) => {
                 tracing::error!(%error, "could not reload the configuration");
-                None
+                Err(error.to_string())
             }
         };
-        record_reload(WHOLE_FILE, loaded.is_none());
-        if let Some(loaded) = loaded {
+        record_reload(WHOLE_FILE, loaded.as_ref().err().map(String::as_str));
+        if let Ok(loaded) = loaded {
             self.take(loaded);
         }
     }
@@ -130,31 +133,34 @@ impl ConfigWatcher {
         let config = taken_up(&old, &new);
         open_access::end_if_restricted(&config);
         let restart = waiting_for_restart(&config, &new);
+        let mut waiting = Vec::new();
         if !restart.is_empty() {
-            tracing::warn!(
-                keys = restart.join(", "),
-                "some changed settings apply after a restart"
-            );
+            let keys = restart.join(", ");
+            tracing::warn!(keys, "some changed settings apply after a restart");
+            let cause = format!("some changed settings apply after a restart: {keys}");
+            waiting.push(HealthCheck::RESTART.warning("", &cause));
         }
+        health::note_findings("restart", waiting);
+        health::note_config(&config, &warnings);
         tracing::info!(params = %serde_json::to_string(&config).unwrap_or_default(), "loaded new configuration settings");
         self.current.send_replace(Arc::new(config));
     }
 }
 
-/// Reads the file. If nothing of it may apply, logs why and returns `None`.
-fn load(path: &Path, guard: &mut ReloadGuard, in_use: &Config) -> Option<LoadedConfig> {
+/// Reads the file. If nothing of it may apply, logs and returns why.
+fn load(path: &Path, guard: &mut ReloadGuard, in_use: &Config) -> Result<LoadedConfig, String> {
     let (loaded, text) = match read_text(path).and_then(|text| Ok((guard.parse(&text)?, text))) {
         Ok(read) => read,
         Err(error) => {
             tracing::error!(error = %telemetry::chain(&error), "failed to reload config, retry writing it; the old one stays in use");
-            return None;
+            return Err(telemetry::chain(&error).to_string());
         }
     };
     if let Err(refusal) = guard.admit(in_use, &text, &loaded.config) {
         tracing::warn!(file = %path.display(), "refused to reload the configuration, the old one stays in use: {refusal}");
-        return None;
+        return Err(refusal.to_string());
     }
-    Some(loaded)
+    Ok(loaded)
 }
 
 /// The old configuration with the new settings that need no restart.

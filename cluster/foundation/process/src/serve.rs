@@ -23,12 +23,12 @@ use zot_runtime::{
     shutdown::{ShutdownSignal, ShutdownSignals},
     tasks::BackgroundTasks,
     telemetry::{self, AuditLog, LogHandle},
-    tls::TlsSource,
+    tls::{TlsFiles, TlsSource},
     version,
 };
 
 use crate::{
-    claim_keys, log_disks,
+    claim_keys, health, http_tls_files, log_disks,
     maintenance::MaintenanceMode,
     metrics, open_access, output, plane_tls_files,
     reload::ConfigWatcher,
@@ -76,6 +76,7 @@ pub fn serve(
     let read = ConfigWatcher::state_of(path);
     let Some((mut loaded, logs)) = output::begin(path) else { return ExitCode::FAILURE };
     telemetry::log_panics();
+    health::note_start(part);
     let mut failure = "could not serve";
     let served = runtime().and_then(|runtime| {
         let temporary = temporary::provide_for_server(&mut loaded.config)?;
@@ -132,6 +133,7 @@ impl ServerProcess {
         let signals = Mutex::new(ShutdownSignals::listen().context("listen for signals")?);
         log_settings(&config, &logs)?;
         output::warn(&warnings);
+        health::note_config(&config, &warnings);
         open_access::end_if_restricted(&config);
         let descriptors_max = descriptors::raise_limit();
         let tasks = BackgroundTasks::new();
@@ -163,14 +165,25 @@ impl ServerProcess {
     /// Loads the certificate for connections between nodes and gateways, if one is configured, and
     /// keeps it up to date.
     pub fn plane_tls(&self) -> anyhow::Result<Option<Arc<TlsSource>>> {
-        let Some(files) = self.config.cluster.as_ref().and_then(plane_tls_files) else {
-            return Ok(None);
-        };
+        let files = self.config.cluster.as_ref().and_then(plane_tls_files);
+        self.watch_tls("cluster.tls", "reload-cluster-certificates", files)
+    }
+
+    /// Loads the certificate for clients, if one is configured, and keeps it up to date.
+    pub fn http_tls(&self) -> anyhow::Result<Option<Arc<TlsSource>>> {
+        self.watch_tls("http.tls", "reload-certificates", http_tls_files(&self.config.http))
+    }
+
+    fn watch_tls(
+        &self,
+        setting: &'static str,
+        task: &'static str,
+        files: Option<TlsFiles>,
+    ) -> anyhow::Result<Option<Arc<TlsSource>>> {
+        let Some(files) = files else { return Ok(None) };
         let source = Arc::new(TlsSource::load(files)?);
-        self.tasks.spawn(
-            "reload-cluster-certificates",
-            Arc::clone(&source).watch(RELOAD_POLL, self.tasks.stop()),
-        );
+        self.tasks.spawn(task, Arc::clone(&source).watch(RELOAD_POLL, self.tasks.stop()));
+        health::note_certificate(setting, Arc::clone(&source));
         Ok(Some(source))
     }
 

@@ -125,9 +125,11 @@ fn check(
         };
     found.warnings.extend(silent);
     found.warnings.extend(config.missing_scanner(part));
+    let (of_certificates, due) = tls::check(config, part);
+    found.warnings.extend(due);
     let mut problems = config.check_environment(part);
     let missing = problems.len();
-    for deeper in found.problems.into_iter().chain(tls::check(config, part)) {
+    for deeper in found.problems.into_iter().chain(of_certificates) {
         // A file that cannot be read has one problem, not two, and a problem that two checks find
         // appears once.
         let is_known = problems[..missing].iter().any(|known| known.path.is_within(&deeper.path))

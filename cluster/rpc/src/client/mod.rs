@@ -4,6 +4,7 @@ mod blobs;
 mod catalog;
 mod cluster;
 mod named_nodes;
+mod notify;
 mod peers;
 mod uploads;
 
@@ -38,6 +39,7 @@ use crate::{
 
 pub use cluster::ClusterClient;
 pub use named_nodes::{LostNodes, fetch_views};
+pub use notify::notify_members;
 pub use peers::{PeerError, PeerTransport};
 
 /// How long a call without a stream may take. [`RemoteRegistry::with_deadline`] changes it.

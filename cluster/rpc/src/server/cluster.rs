@@ -2,7 +2,6 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use zot_admin::{AdminCall, AdminMessage, failure};
 use futures::{
     Stream, StreamExt as _,
     stream::{self, BoxStream},
@@ -11,6 +10,7 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response};
+use zot_admin::{AdminCall, AdminMessage, failure};
 use zot_cluster::{ClusterView, NodeId};
 use zot_contract::RegistryChanges;
 use zot_proto::v1::{self, cluster_service_server::ClusterService};
@@ -130,7 +130,11 @@ impl ClusterService for ServedCluster {
     ) -> RpcResult<Self::RunOperationStream> {
         let call = serde_json::from_slice::<AdminCall>(&self.admitted(request)?.content);
         let messages = match (call, self.plane.administration()) {
-            (Ok(call), Some(node)) if call.operation.remote().is_some() => node.execute(call),
+            (Ok(call), Some(node))
+                if call.operation.remote().is_some() || call.operation.is_internal() =>
+            {
+                node.execute(call)
+            }
             (Ok(_), _) => failure("this operation runs only on the node's own host"),
             (Err(error), _) => {
                 failure(format!("it does not know this operation ({error}): upgrade it"))

@@ -1,52 +1,57 @@
-//! Current problems, and storage usage.
+//! The findings of `zot doctor`, and storage usage.
 
 use maud::{Markup, html};
-use zot_cluster::{LimitedSpace, MemberState};
+use zot_admin::Finding;
+use zot_cluster::LimitedSpace;
 
-use crate::{format, storage_overview::StorageOverview};
+use crate::format;
 
 /// The share of a space from which it counts as full, in percent.
 const FULL: u64 = 90;
 
-/// The problems that administrators should look at, or that there are none.
-pub(super) fn problems(overview: &StorageOverview, now_unix_ms: i64) -> Markup {
-    let mut problems: Vec<Markup> = Vec::new();
-    if let Some(status) = &overview.status {
-        if status.leader.is_none() {
-            problems.push(html! { "The cluster has no leader: a quorum of nodes must be up and reach each other." });
-        }
-        for member in status.view.members.iter().filter(|member| member.state == MemberState::Down)
-        {
-            problems.push(html! { strong { (member.name) } " is down." });
-        }
-    }
-    for (_, run) in overview.jobs().iter().filter(|(_, run)| run.has_failed) {
-        problems.push(html! {
-            strong { (run.name) } " is failing"
-            @if run.failing_since_unix_ms > 0 { ", first failed " (format::ago(run.failing_since_unix_ms.cast_signed(), now_unix_ms)) }
-            @if !run.result.is_empty() && run.result != "failed" { ": " (format::message(&run.result)) }
-        });
-    }
-    for upstream in overview.upstreams().iter().filter(|upstream| upstream.failed > 0) {
-        problems.push(html! { (format::count(upstream.failed, "sync", "syncs")) " from " strong { (upstream.name) } " failed: " (format::message(&upstream.failure)) });
-    }
-    for site in overview.replication().iter().filter(|site| !site.failure.is_empty()) {
-        problems.push(
-            html! { "Replication with " strong { (site.name) } " is failing: " (format::message(&site.failure)) },
-        );
-    }
-    for (member, space) in overview.spaces().iter().filter(|(_, space)| percent(space) >= FULL) {
-        problems.push(html! { strong { (space.name) } " is " (percent(space)) " % full" @if !member.is_empty() { " on " (member) } "." });
-    }
+/// The problems that administrators should look at, or that there are none, and then the warnings.
+pub(super) fn findings(findings: &[Finding]) -> Markup {
+    let (problems, warnings): (Vec<&Finding>, Vec<&Finding>) =
+        findings.iter().partition(|finding| finding.is_problem());
     html! {
         @if problems.is_empty() {
             p.notice.added role="status" { "No problems." }
         } @else {
-            div.notice.removed role="status" {
-                p { strong { (format::count(problems.len() as u64, "problem", "problems")) } }
-                ul.plain { @for problem in problems { li { (problem) } } }
+            div.notice.removed role="status" { (list(&problems, "problem", "problems")) }
+        }
+        @if !warnings.is_empty() {
+            div.notice.doubtful { (list(&warnings, "warning", "warnings")) }
+        }
+    }
+}
+
+fn list(findings: &[&Finding], one: &str, several: &str) -> Markup {
+    html! {
+        p { strong { (format::count(findings.len() as u64, one, several)) } }
+        ul.plain {
+            @for finding in findings {
+                li {
+                    (sentence(&finding.cause, &finding.subject))
+                    @if !finding.processes.is_empty() { "Reported by " (finding.processes.join(", ")) ". " }
+                    (sentence(&finding.consequence, ""))
+                    "Next step: " (format::message(&finding.next_step)) "."
+                }
             }
         }
+    }
+}
+
+/// A text of a finding as a sentence, in which the `subject` stands out.
+fn sentence(text: &str, subject: &str) -> Markup {
+    let mut text = text.to_owned();
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    html! {
+        @for (number, part) in text.split('`').enumerate() {
+            @if number % 2 == 1 && part == subject { strong { (part) } } @else if number % 2 == 1 { code { (part) } } @else { (part) }
+        }
+        ". "
     }
 }
 

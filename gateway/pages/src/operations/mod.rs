@@ -10,6 +10,7 @@ mod replication;
 mod trust;
 
 use maud::{Markup, html};
+use zot_admin::Finding;
 use zot_cluster::AuditedChange;
 
 use crate::{format, frame::PageFrame, storage_overview::StorageOverview};
@@ -19,6 +20,8 @@ pub use trust::TrustedKeyView;
 /// The state of the registry, for administrators.
 #[derive(Debug, Default)]
 pub struct OperationsPage {
+    /// The findings of `zot doctor`.
+    pub findings: Vec<Finding>,
     /// The processes that store images.
     pub overview: StorageOverview,
     /// The keys and certificates whose signatures are trusted; nothing if signatures are not
@@ -33,11 +36,11 @@ pub struct OperationsPage {
 
 /// The Operations page.
 pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
-    let OperationsPage { overview, keys, changes, may_change } = page;
+    let OperationsPage { findings, overview, keys, changes, may_change } = page;
     let content = html! {
         h1 { "Operations" }
         div data-live="10" {
-            (health::problems(overview, frame.now_unix_ms))
+            (health::findings(findings))
             (cache::deleted_upstream(&overview.deleted_upstream()))
             (health::spaces(&overview.spaces()))
             @if let Some(status) = &overview.status { (members::cluster(overview, status)) }
@@ -107,7 +110,10 @@ mod tests {
     use super::*;
 
     fn shown(activity: BackgroundActivity) -> String {
-        let page = OperationsPage { overview: activity.into(), ..OperationsPage::default() };
+        let jobs = activity.jobs.iter().filter_map(|run| Finding::of_job(run, u64::MAX));
+        let findings = jobs.chain(activity.spaces.iter().filter_map(Finding::of_space)).collect();
+        let page =
+            OperationsPage { findings, overview: activity.into(), ..OperationsPage::default() };
         operations(&PageFrame::default(), &page)
     }
 
@@ -144,6 +150,6 @@ mod tests {
             ..BackgroundActivity::default()
         });
         assert!(!page.contains("No problems"));
-        assert!(page.contains("sweep") && page.contains("95 %"), "{page}");
+        assert!(page.contains("<strong>sweep</strong>") && page.contains("95 % full"), "{page}");
     }
 }

@@ -2,6 +2,7 @@
 
 use axum::{http::StatusCode, response::Response};
 use tokio::time::Instant;
+use zot_admin::{AdminOperation, Diagnosis, collect_items};
 use zot_cluster::AuditedChange;
 use zot_contract::{TrustedKey, UserName};
 use zot_oci::Digest;
@@ -13,7 +14,10 @@ use crate::{audit_reports::read_last_changes, http::error::HttpRefusal};
 
 impl BrowserRequest<'_> {
     pub(super) async fn operations(&self) -> Result<Response, HttpRefusal> {
-        let mut overview = (self.call.storage_overview)().await;
+        let diagnosing = self.call.administration.execute(AdminOperation::Diagnose.into());
+        let (mut overview, diagnoses) =
+            tokio::join!((self.call.storage_overview)(), collect_items::<Diagnosis>(diagnosing));
+        let diagnoses = diagnoses.unwrap_or_else(|reason| vec![Diagnosis::unchecked(&reason)]);
         if overview.has_losses() {
             let names = self.with_index(|index| index.repository_names()).await;
             overview.note_lost(names.unwrap_or_default());
@@ -36,6 +40,7 @@ impl BrowserRequest<'_> {
         }
         let changes = has_log.then(|| AuditedChange::last_of(changes));
         let shown = OperationsPage {
+            findings: diagnoses.into_iter().flat_map(|diagnosis| diagnosis.findings).collect(),
             overview,
             keys,
             changes,

@@ -86,7 +86,7 @@ pub async fn back_up(
         other => on_progress(other),
     };
     let mut finished =
-        send_request_during(config, &AdminOperation::ListContent, &mut gather, copying)
+        send_request_during(config, &AdminOperation::ListContent, &mut gather, copying, completion)
             .await
             .and_then(|copied| copied.map_err(failed));
     if let (Some(keep), Ok(finished)) = (keep, &mut finished) {
@@ -97,6 +97,12 @@ pub async fn back_up(
     // If this fails, a bucket refuses other backups for a minute.
     files.close().await.ok();
     finished
+}
+
+/// Returns the operation that records a backup, if it has all tagged images.
+fn completion(copied: &Result<FinishedBackup, BoxError>) -> Option<AdminOperation> {
+    let is_complete = copied.as_ref().ok()?.incomplete.iter().all(|image| image.untagged);
+    is_complete.then_some(AdminOperation::RecordBackup)
 }
 
 fn failed(error: impl Into<BoxError>) -> ControlError {

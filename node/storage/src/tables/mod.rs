@@ -210,6 +210,11 @@ table! {
 }
 
 table! {
+    /// The end of the last complete backup.
+    LastBackupTable: Writable<ProgressRow> = "last-backup";
+}
+
+table! {
     /// What retention remembers of a repository.
     RetentionTable: Writable<RetentionRow> = "retention/" + (repository: RepositoryName);
 }

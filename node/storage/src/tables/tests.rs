@@ -78,6 +78,7 @@ fn samples() -> Vec<Sample> {
         sample(CondemnedTable::key("x")),
         sample(SweepTable::key()),
         sample(CollectionHoldTable::key()),
+        sample(LastBackupTable::key()),
         sample(RetentionTable::key(name)),
         sample(RetentionRulesTable::key("0000000000000007")),
         sample(KeptUntaggedTable::key()),

@@ -21,6 +21,8 @@ use crate::{Error, Result, tables::StartsTable};
 /// The most tokens in the database. Of processes that start together, any may write to the bucket
 /// last.
 const TOKENS_MAX: usize = 64;
+/// For how long a foreign start is reported: a week.
+const REPORTED_FOR_MS: u64 = 7 * 24 * 3_600_000;
 
 /// A start of a process on a bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +45,8 @@ struct KnownStarts {
     tokens: Vec<String>,
     /// The last start that was found in the bucket, and was not among them.
     foreign: Option<StoreStart>,
+    /// When it was found, in milliseconds since the Unix epoch.
+    found_unix_ms: u64,
 }
 
 impl KnownStarts {
@@ -62,6 +66,7 @@ impl KnownStarts {
         self.tokens.truncate(TOKENS_MAX);
         if foreign.is_some() {
             self.foreign = foreign.cloned();
+            self.found_unix_ms = own.unix_ms;
         }
         foreign.is_some()
     }
@@ -96,13 +101,15 @@ impl WriterGuard {
         Ok(())
     }
 
-    /// Returns the last start on this bucket that the database did not know: it was with another
-    /// database, or this one was restored from an earlier backup.
+    /// Returns the last start on this bucket that the database did not know, if it was found lately:
+    /// it was with another database, or this one was restored from an earlier backup.
     #[boxed]
     pub async fn foreign_start(&self) -> Result<Option<StoreStart>> {
         let Some(metadata) = self.stores.metadata.as_deref() else { return Ok(None) };
         let row = metadata.value(StartsTable::key()).await?;
-        Ok(row.and_then(|row| KnownStarts::decode(&row).foreign))
+        let known = row.map(|row| KnownStarts::decode(&row)).unwrap_or_default();
+        let is_recent = now_unix_ms().saturating_sub(known.found_unix_ms) < REPORTED_FOR_MS;
+        Ok(known.foreign.filter(|_| is_recent))
     }
 }
 

@@ -21,6 +21,7 @@
 //! | `origin.rs` | groups backups by the registry that made them |
 //! | `tagged.rs` | separates tagged images from garbage |
 //! | `check.rs` | reads and hashes the content of backups |
+//! | `completed.rs` | the time of the last backup, in the registry's metadata |
 //! | `restore.rs` | restores repositories and users |
 //!
 //! # Order
@@ -28,6 +29,7 @@
 //! one leaves content only, which the next one does not copy again.
 
 mod check;
+mod completed;
 mod contents;
 mod copy;
 mod expire;
@@ -45,6 +47,7 @@ mod tagged;
 mod tests;
 
 pub use check::{CheckedBackups, DamagedCopy};
+pub use completed::{last_backup_unix_ms, record_backup};
 pub use contents::list_content;
 pub use copy::{BackupWriter, BlobsOf, CopiedContent};
 pub use expire::ExpiredBackups;

@@ -1,5 +1,6 @@
 //! A certificate chain with its private key.
 
+use std::ops::Range;
 use std::path::Path;
 
 use rustls::crypto::CryptoProvider;
@@ -45,6 +46,15 @@ pub(super) fn is_version_1(certificate: &CertificateDer<'_>) -> bool {
 fn key_of_version_1(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
     let (_, parsed) = parse_x509_certificate(certificate).ok()?;
     (parsed.version() == X509Version::V1).then(|| parsed.public_key().raw.to_vec())
+}
+
+/// When the first certificate of a file is valid, in milliseconds since the Unix epoch.
+pub(super) fn valid_unix_ms(cert: &Path) -> Option<Range<u64>> {
+    let chain = certificates(cert).ok()?;
+    let (_, parsed) = parse_x509_certificate(chain.first()?).ok()?;
+    let unix_ms = |seconds: i64| seconds.max(0).cast_unsigned().saturating_mul(1000);
+    let validity = parsed.validity();
+    Some(unix_ms(validity.not_before.timestamp())..unix_ms(validity.not_after.timestamp()))
 }
 
 fn rsa_bits(certificate: &CertificateDer<'_>) -> Option<usize> {

@@ -1,5 +1,6 @@
 //! The current TLS configuration, replaced as a whole when its files change.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
-use super::{TlsError, TlsFiles, load};
+use super::{TlsError, TlsFiles, identity, load};
 use crate::file_watch::FileWatch;
 use crate::telemetry::chain;
 
@@ -28,6 +29,7 @@ struct TlsConfigs {
     server: Arc<ServerConfig>,
     /// Only with trusted certificates, to check servers against.
     client: Option<Arc<ClientConfig>>,
+    valid_unix_ms: Option<Range<u64>>,
 }
 
 impl TlsConfigs {
@@ -37,7 +39,11 @@ impl TlsConfigs {
             .as_deref()
             .map(|authority| load::client_config(files, authority))
             .transpose()?;
-        Ok(Self { server: Arc::new(load::server_config(files)?), client: client.map(Arc::new) })
+        Ok(Self {
+            server: Arc::new(load::server_config(files)?),
+            client: client.map(Arc::new),
+            valid_unix_ms: identity::valid_unix_ms(&files.cert),
+        })
     }
 }
 
@@ -55,6 +61,11 @@ impl TlsSource {
     /// Returns the current configuration.
     pub fn server_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.load().server)
+    }
+
+    /// Returns when the current certificate is valid, in milliseconds since the Unix epoch.
+    pub fn valid_unix_ms(&self) -> Option<Range<u64>> {
+        self.current.load().valid_unix_ms.clone()
     }
 
     /// Returns an acceptor for the next connection.

@@ -217,6 +217,11 @@ impl RegistryCopier {
         self.upstream.client.allowance()
     }
 
+    /// Whether no host of the registry could be reached the last time.
+    pub fn was_unreachable(&self) -> bool {
+        self.upstream.client.was_unreachable()
+    }
+
     /// How the copies went, by repository. The first entry may be about the list of repositories
     /// itself.
     pub fn states(&self) -> Vec<CopyState> {
