@@ -21,6 +21,7 @@ mod distribution_api;
 mod distribution_settings;
 mod distribution_storage;
 mod docker;
+mod doctor;
 mod events;
 mod examples;
 mod first_start;

@@ -7,6 +7,8 @@ use zot_tests::{
     Client, Cluster, Image, PASSWORDS, Sandbox, in_each_shape, sandbox::Signal, shapes::Shape, wait,
 };
 
+use crate::doctor::assert_finds;
+
 const INVALID: &str = "failed to reload config";
 const REFUSED: &str = "refused to reload the configuration";
 const LOADED: &str = "loaded new configuration settings";
@@ -109,6 +111,7 @@ impl Processes<'_> {
             })
             .await;
         }
+        assert_finds(client.base(), "problem reload", "may be truncated").await;
         self.reload(storage_last).await;
         assert!(!self.has_failed_reload().await);
         let logs = (self.logs)();

@@ -12,6 +12,7 @@ use zot_tests::{
 };
 
 use super::{assert_pulls, image, prefix, run_postgres};
+use crate::doctor;
 
 const WARNING: &str = "an image layout is missing or incomplete";
 
@@ -176,6 +177,7 @@ async fn tables_that_are_dropped_under_a_running_registry_lose_no_acknowledged_p
         postgresql: Some(database.url("postgres")),
     };
     let builder = Sandbox::builder().shared(&endpoints).tolerate_errors("PostgreSQL");
+    let builder = doctor::settings().into_iter().fold(builder, |all, (path, it)| all.set(path, it));
     let mut sandbox = builder.start().await;
     OUTAGE.iter().for_each(|error| sandbox.tolerate_errors(error));
     let client = sandbox.client();
@@ -193,6 +195,7 @@ async fn tables_that_are_dropped_under_a_running_registry_lose_no_acknowledged_p
         sandbox.logs().text().matches("wrote the last pushes from memory").count() == 2
     })
     .await;
+    doctor::assert_finds(&sandbox.url(), "problem store", "zot rebuild").await;
 
     sandbox.kill9();
     assert_eq!(sandbox.run("rebuild").code, Some(0));

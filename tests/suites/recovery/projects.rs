@@ -16,6 +16,7 @@ use zot_tests::{
 };
 
 use super::prefix;
+use crate::doctor::assert_finds;
 
 const PROJECTS: &str = "/zot/api/v1/projects";
 
@@ -126,6 +127,7 @@ async fn a_project_that_is_newer_than_the_backup_stays_closed() {
     sandbox.set("/storage/gcDelay", "1s");
     sandbox.restart().await;
     wait::until_logged("the project `new` was lost", || sandbox.logs()).await;
+    assert_finds(&sandbox.url(), "problem lost-project", "zot project create new").await;
     assert_eq!(pull(&client, "bob", "deleted", "v1").await, 200);
     wait::until("retention has emptied the other repositories", async || {
         assert_eq!(sandbox.run("gc run").code, Some(0));
@@ -184,6 +186,7 @@ async fn a_cluster_closes_a_lost_project_and_names_it_in_its_status() {
         page.expect(200).text().contains("zot project create team")
     })
     .await;
+    assert_finds(client.base(), "problem lost-project", "`team`").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -208,6 +211,7 @@ async fn objects_that_a_lifecycle_rule_deletes_are_written_again() {
         services.s3.lock().await.delete(BUCKET, key);
     }
     wait::until("the objects are written again", are_written).await;
+    assert_finds(&sandbox.url(), "warning lost-object", "lifecycle rules").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,15 +4,20 @@ use serde_json::{Value, json};
 use zot_services::{S3, wait};
 use zot_tests::{
     Client, Cluster, Image,
-    cluster::{BUCKET, Services},
+    cluster::{BUCKET, Builder, Services},
 };
 
 use super::{
     OTHER_DATABASE, assert_pulls, assert_verify_fails_with, copy_of, image, with_postgres,
 };
+use crate::doctor::{self, assert_finds};
 
 /// The node whose file is changed first.
 const CHANGED: usize = 2;
+
+fn with_administrator() -> Builder {
+    doctor::settings().into_iter().fold(Cluster::builder(), |all, (path, it)| all.set(path, it))
+}
 
 /// Enough repositories for every node to own some.
 fn repositories(route: &str) -> impl Iterator<Item = String> {
@@ -80,7 +85,7 @@ async fn uploads_get(client: &Client, status: u16) -> bool {
 #[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
     let (_server, endpoints) = with_postgres().await;
-    let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
+    let builder = with_administrator().shared(&endpoints).sized(1, 3);
     let mut cluster = builder.tolerate_errors("storage.subPaths").start().await;
     let client = cluster.gateway(0).client();
     client.clone().patient().push_image("team/old", "v1", &image(1)).await;
@@ -95,6 +100,7 @@ async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
     for warning in ["hides repositories of the default store, such as team/old", "get 503"] {
         wait::until_logged(warning, || cluster.nodes()[CHANGED].logs()).await;
     }
+    assert_finds(client.base(), "problem routes", "another store for `/team`").await;
     let patient = client.clone().patient();
     for repository in repositories("other") {
         patient.push_image(&repository, "v1", &image(2)).await;
@@ -115,7 +121,7 @@ async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
 #[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_no_push() {
     let (server, endpoints) = with_postgres().await;
-    let mut cluster = Cluster::builder().shared(&endpoints).sized(1, 3).start().await;
+    let mut cluster = with_administrator().shared(&endpoints).sized(1, 3).start().await;
     let client = cluster.gateway(0).client();
     client.patient().push_image("other/app", "v1", &image(1)).await;
     cluster.terminate().await;
@@ -135,6 +141,7 @@ async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_
         })
         .await;
         client.post("/v2/team/app/blobs/uploads/").await.expect(503);
+        assert_finds(client.base(), "problem quorum", "1 of its 3 nodes").await;
         assert!(cluster.node(CHANGED).terminate().await.success());
         cluster.node(CHANGED).set(path, right);
     }
@@ -154,7 +161,8 @@ async fn an_old_file_deletes_and_overwrites_nothing_that_another_node_protects()
             json!({"repositories": ["ci/**"], "keepTags": [{"mostRecentlyPushedCount": count}]});
         json!({"policies": [policy], "holdFor": "0s"})
     };
-    let builder = Cluster::builder().shared(&Services::shared_with_postgresql().await).sized(1, 2);
+    let builder =
+        with_administrator().shared(&Services::shared_with_postgresql().await).sized(1, 2);
     let builder = builder.set("/storage/gcInterval", "1s").set("/storage/retention", keeping(1));
     let mut cluster = builder.prepare();
     cluster.node(1).set("/storage/retention", keeping(100));
@@ -173,6 +181,9 @@ async fn an_old_file_deletes_and_overwrites_nothing_that_another_node_protects()
     for warning in ["`storage.immutableTags` is not the same here", "garbage collection skips the"]
     {
         wait::until_logged(warning, || cluster.nodes()[0].logs()).await;
+    }
+    for section in ["storage.retention", "storage.immutableTags"] {
+        assert_finds(client.base(), "problem different-config", section).await;
     }
     // The gateway has the old file too, and its commands open the stores themselves.
     let gateway = &cluster.gateways()[0];

@@ -11,6 +11,7 @@ use super::{
     OTHER_DATABASE, assert_fails_with, assert_pulls, assert_verify_fails_with, copy_of, heartbeats,
     image, with_postgres,
 };
+use crate::doctor::{self, assert_finds};
 
 /// Prepares a registry that removes garbage and abandoned uploads as soon as it can.
 fn eager(storage: &Value) -> Builder {
@@ -23,6 +24,10 @@ fn eager(storage: &Value) -> Builder {
         .set("/extensions/metrics", json!({"enable": true}));
     let keys = ["storageDriver", "cacheDriver", "remoteCache"];
     keys.iter().fold(builder, |all, key| all.set(&format!("/storage/{key}"), storage[key].clone()))
+}
+
+fn with_administrator(builder: Builder) -> Builder {
+    doctor::settings().into_iter().fold(builder, |all, (path, value)| all.set(path, value))
 }
 
 /// Starts a staging registry with production's file, in which only the database server is another.
@@ -55,7 +60,7 @@ async fn production_says_that_staging_has_used_its_bucket_while_it_was_stopped()
     const USED: &str = "another database has used this bucket";
     let (server, endpoints) = with_postgres().await;
     let storage = endpoints.store();
-    let mut production = eager(&storage).start().await;
+    let mut production = with_administrator(eager(&storage)).start().await;
     production.restart().await;
     assert!(production.terminate().await.success());
     assert!(!production.logs().text().contains(USED), "{}", production.logs());
@@ -69,6 +74,7 @@ async fn production_says_that_staging_has_used_its_bucket_while_it_was_stopped()
     for text in [named, connected_to(&copy), format!("This process is {}", connected_to(&server))] {
         wait::until_logged(&text, || production.logs()).await;
     }
+    assert_finds(&production.url(), "warning foreign-start", &connected_to(&copy)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -174,7 +180,8 @@ async fn alerts(registry: &Sandbox) -> bool {
 async fn staging_that_started_while_production_was_frozen_deletes_nothing_once_both_run() {
     let (server, endpoints) = with_postgres().await;
     let storage = endpoints.store();
-    let mut production = eager(&storage).tolerate_errors("another registry").start().await;
+    let production = with_administrator(eager(&storage));
+    let mut production = production.tolerate_errors("another registry").start().await;
     production.client().push_image("app", "v1", &image(1)).await;
     // Calls to the stores that the freeze interrupts time out, and fail their jobs.
     OUTAGE.iter().for_each(|error| production.tolerate_errors(error));
@@ -192,6 +199,7 @@ async fn staging_that_started_while_production_was_frozen_deletes_nothing_once_b
     production.signal(Signal::CONT);
     wait::until("both alert", async || alerts(&production).await && alerts(&staging).await).await;
     wait::until_logged(OTHER_DATABASE, || production.logs()).await;
+    assert_finds(&production.url(), "problem second-writer", &connected_to(&copy)).await;
     production.client().push_image("app", "v2", &image(3)).await;
     staging.client().delete(&format!("/v2/app/manifests/{}", image(1).digest())).await.expect(202);
     for registry in [&production, &staging] {
