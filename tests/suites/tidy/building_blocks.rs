@@ -76,7 +76,7 @@ const SIGNS: [(&str, &[&str], &str); 24] = [
             "node/storage/src/engine/blob_publishing.rs",
             "node/storage/src/engine/manifests/mod.rs",
             "node/storage/src/engine/manifests/writer.rs",
-            "node/storage/src/image_layouts/rebuild/",
+            "node/storage/src/image_layouts/rebuild/merged_rows.rs",
             "node/storage/src/metadata_cache/",
             "node/storage/src/replication/read.rs",
             "node/transfer/adoption/src/writer.rs",

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 use zot_oci::{Descriptor, Digest, RepositoryName};
 use zot_ports::{
     layouts::LayoutStore,
-    metadata::{ConflictRetries, RowCondition, Stored},
+    metadata::{RowCondition, Stored, retry_for_value},
 };
 use zot_runtime::telemetry::chain;
 
@@ -88,13 +88,7 @@ impl LayoutImporter {
         name: &RepositoryName,
         depth: IndexComparisonDepth<'_>,
     ) -> Result<TakenOver> {
-        let mut attempts = ConflictRetries::default();
-        loop {
-            if let Some(taken) = self.try_take_over(name, depth).await? {
-                return Ok(taken);
-            }
-            attempts.again().await?;
-        }
+        retry_for_value(|| self.try_take_over(name, depth)).await
     }
 
     /// Returns nothing if another process has written the layout meanwhile.
