@@ -82,6 +82,9 @@ pub(crate) enum ZotCommand {
     Rebuild {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
+        /// Show what would be done, and change nothing. The registry may be running.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Lower the format of the stores, so that the previous release can open them. Stop the registry
     /// first.
@@ -94,6 +97,9 @@ pub(crate) enum ZotCommand {
     Pair {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
+        /// Show what would be done, and change nothing. The registry may be running.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Back up all images and users to a directory, incrementally. Works whether the registry is
     /// running or stopped.

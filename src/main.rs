@@ -7,6 +7,7 @@ mod downgrade;
 mod help;
 mod mirror_config;
 mod pair;
+mod preview;
 mod progress;
 mod rebuild;
 mod serve;
@@ -26,6 +27,7 @@ use clap::CommandFactory;
 use command::{ZotArguments, ZotCommand};
 use zot_config::Config;
 use zot_macros::commit;
+use zot_node::StoreRepair;
 use zot_process::{ConfigFindings, ReachableServices, ServerProgram, output};
 use zot_runtime::version;
 use zot_timing::readable;
@@ -70,9 +72,15 @@ fn run_program() -> ExitCode {
             zot_process::ready(&config, async |config| zot_gateway::ready(&config.http).await)
         }
         Some(ZotCommand::Cluster { command }) => control::cluster::run(command),
-        Some(ZotCommand::Rebuild { config }) => rebuild::rebuild(&config),
+        Some(ZotCommand::Rebuild { config, dry_run: true }) => {
+            preview::preview(&config, StoreRepair::Rebuild)
+        }
+        Some(ZotCommand::Rebuild { config, dry_run: false }) => rebuild::rebuild(&config),
         Some(ZotCommand::Downgrade { config }) => downgrade::downgrade(&config),
-        Some(ZotCommand::Pair { config }) => pair::pair(&config),
+        Some(ZotCommand::Pair { config, dry_run: true }) => {
+            preview::preview(&config, StoreRepair::Pair)
+        }
+        Some(ZotCommand::Pair { config, dry_run: false }) => pair::pair(&config),
         Some(ZotCommand::Backup(arguments)) => control::backup::run(arguments),
         Some(ZotCommand::Restore(arguments)) => control::restore::run(arguments),
         Some(ZotCommand::Export(arguments)) => control::export::run(&arguments),

@@ -7,6 +7,9 @@ use zot_config::Config;
 use zot_node::admin::check_owners;
 use zot_process::output;
 
+pub(crate) const NOTHING_TO_PAIR: &str =
+    "no store of this configuration has its images in a bucket, so there is nothing to pair";
+
 /// Pairs every bucket of a configuration with the metadata beside it.
 pub(crate) fn pair(path: &Path) -> ExitCode {
     let Some((loaded, logs)) = output::begin(path) else { return ExitCode::FAILURE };
@@ -36,9 +39,6 @@ fn run(mut config: Config) -> anyhow::Result<BTreeMap<String, bool>> {
     check_owners(&config)?;
     let _temporary = zot_process::provide_temporary_directory(&mut config)?;
     let paired = tokio::runtime::Runtime::new()?.block_on(zot_node::pair(&config))?;
-    ensure!(
-        !paired.is_empty(),
-        "no store of this configuration has its images in a bucket, so there is nothing to pair"
-    );
+    ensure!(!paired.is_empty(), NOTHING_TO_PAIR);
     Ok(paired)
 }

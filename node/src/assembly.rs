@@ -1,12 +1,6 @@
 //! Assembles a node: its stores, the registries around them, and its jobs.
 
-use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    marker,
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, marker, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -409,20 +403,6 @@ fn first_quorum(
 /// The engine of a store, with the options of one configuration section.
 fn serving(opened: &OpenedStore, store: &StoreConfig) -> Engine {
     opened.engine.clone().with_links(store.redirect_blob_url.then_some(LINK_VALID_FOR))
-}
-
-/// Says that every bucket of a configuration and the metadata beside it belong together from now
-/// on. Returns for each store, by its place, whether its metadata is empty, so that the next start
-/// rebuilds it from the image layouts.
-#[boxed]
-pub async fn pair(config: &Config) -> Result<BTreeMap<String, bool>, OpenStoreError> {
-    let mut paired = BTreeMap::new();
-    for (_, store) in config.storage.stores().filter(|(_, store)| store.storage_driver.is_some()) {
-        if let Entry::Vacant(entry) = paired.entry(store.place()) {
-            entry.insert(stores::pair(config, store).await?);
-        }
-    }
-    Ok(paired)
 }
 
 /// Returns a function that says whether this process owns a repository.

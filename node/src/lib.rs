@@ -31,8 +31,13 @@ mod scans;
 mod shared_rules;
 mod stores;
 
-pub use admin::{NodeAdministration, check::check, downgrade::downgrade, rebuild::rebuild};
-pub use assembly::{StorageNode, pair};
+pub use admin::{
+    NodeAdministration,
+    check::check,
+    downgrade::downgrade,
+    repair::{StoreRepair, pair, preview_repair, rebuild},
+};
+pub use assembly::StorageNode;
 pub use errors::OpenStoreError;
 pub use gates::{AuthorizedRegistry, OwnedRegistry};
 pub use plane::{

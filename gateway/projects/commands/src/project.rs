@@ -47,6 +47,9 @@ pub enum ProjectCommand {
         /// Fail if the project has changed since `zot project show` printed this revision.
         #[arg(long, value_name = "N")]
         revision: Option<u64>,
+        /// Show which images the key `retention` of `--from` would remove, and save nothing.
+        #[arg(long, requires = "from", conflicts_with_all = ["description", "visibility", "quota"])]
+        dry_run: bool,
         /// The settings.
         #[command(flatten)]
         settings: ProjectSettings,
@@ -134,7 +137,10 @@ impl ApiCommand for ProjectCommand {
                     &format!("Created project {project}."),
                 )
             }
-            Self::Set { project, revision, settings } => {
+            Self::Set { project, dry_run: true, settings, .. } => {
+                preview(client, project, settings.from.as_deref())?
+            }
+            Self::Set { project, revision, dry_run: false, settings } => {
                 let call = client.call(Method::PATCH, &["projects", project]).revision(*revision);
                 let changed = call.body(require_change(&settings.keys()?)?).send()?;
                 CommandReport::line(changed, &format!("Saved project {project}."))
