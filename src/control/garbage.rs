@@ -7,12 +7,12 @@ use std::{
 };
 
 use clap::Subcommand;
-use zot_admin::{AdminOperation, CollectedRepository, PlannedContent};
+use zot_admin::{AdminOperation, CollectedRepository, CollectionStatus, PlannedContent};
 use zot_process::table::align;
 use zot_timing::since_epoch;
 
 use super::target::TargetArguments;
-use crate::readable::{count, duration, size};
+use crate::readable::{ago, count, date, duration, size};
 
 /// The commands on garbage.
 #[derive(Debug, Subcommand)]
@@ -20,6 +20,9 @@ pub(crate) enum GarbageCommand {
     /// Show what garbage collection will remove from each repository, now and later, and the space
     /// that it frees. Changes nothing.
     Plan(TargetArguments),
+    /// Show the last and the next scheduled run on each node. Exits with 1 if one has failed. Needs a
+    /// running registry.
+    Status(TargetArguments),
     /// Run garbage collection on all repositories now, at any time of day.
     Run {
         #[command(flatten)]
@@ -38,10 +41,38 @@ pub(crate) fn run(command: GarbageCommand) -> ExitCode {
                 draw_plan(planned, SystemTime::now())
             })
         }
+        GarbageCommand::Status(control) => super::run_judged(
+            &control,
+            &AdminOperation::ShowCollection,
+            |nodes| draw_status(nodes, SystemTime::now()),
+            |nodes| nodes.iter().all(|node| node["failure"].is_null()),
+        ),
         GarbageCommand::Run { control, dry_run: false } => {
             super::run(&control, &AdminOperation::CollectGarbage, |collected| draw_run(&collected))
         }
     }
+}
+
+fn draw_status(mut nodes: Vec<CollectionStatus>, now: SystemTime) -> String {
+    nodes.sort_by(|one, other| one.node.cmp(&other.node));
+    let mut rows = vec![["NODE", "LAST RUN", "NEXT RUN", "RESULT"].map(str::to_owned)];
+    rows.extend(nodes.into_iter().map(|status| {
+        let next = match status.next_unix_ms {
+            _ if status.is_running => "running".to_owned(),
+            Some(at) => date(at),
+            None => "-".to_owned(),
+        };
+        let failure = status.failure.map(|reason| format!("failed: {reason}"));
+        [
+            status.node.unwrap_or_else(|| "-".to_owned()),
+            status.ended_unix_ms.map_or_else(|| "never".to_owned(), |at| ago(at, now)),
+            next,
+            failure.or(status.result).unwrap_or_default(),
+        ]
+    }));
+    let mut text = String::new();
+    align(&mut text, &rows);
+    text
 }
 
 fn draw_run(collected: &[CollectedRepository]) -> String {

@@ -20,6 +20,10 @@ operations! {
         PlanCollection
         => PlannedContent, GET "/admin/gc/plan", Read, Stores;
 
+        /// Reports the last and the next scheduled run of garbage collection on each node.
+        ShowCollection
+        => CollectionStatus, GET "/admin/gc/status", Read, Owners;
+
         /// Applies the retention policies and collects garbage now.
         CollectGarbage
         => CollectedRepository, POST "/admin/gc/run", Delete, Stores;

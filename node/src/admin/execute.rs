@@ -53,6 +53,7 @@ impl NodeAdministration {
         let user = call.user.as_deref();
         match call.operation {
             O::PlanCollection => self.plan_collection(responses).await,
+            O::ShowCollection => self.show_collection(call.node, responses).await,
             O::CollectGarbage => self.collect_garbage(responses).await,
             O::PlanRetention { repository } => self.plan_retention(repository, responses).await,
             O::ConfirmRetention { repository } => {

@@ -3,19 +3,25 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use zot_admin::{AdminProgress, AdminResponses, CollectedRepository, PlannedContent};
+use zot_admin::{
+    AdminProgress, AdminResponses, CollectedRepository, CollectionStatus, PlannedContent,
+};
 use zot_contract::BoxError;
 use zot_maintenance::{
     CollectionHold, GarbageCollectionPlan, GarbageCollectionResult, PlannedRemoval, RemovalReason,
     RetentionResult, RetentionRules as _, Sweeper,
 };
 use zot_oci::RepositoryName;
+use zot_timing::unix_ms;
 
 use super::execute::NodeAdministration;
 use crate::{
     retention::{GarbageSettings, SWEEP_EVERY},
     stores::OpenedStore,
 };
+
+/// The job, by its name in logs and metrics.
+const COLLECTION_JOB: &str = "collect-garbage";
 
 impl NodeAdministration {
     /// Names what garbage collection removes from all repositories, whichever process owns them.
@@ -46,6 +52,28 @@ impl NodeAdministration {
             }
         }
         Ok(())
+    }
+
+    /// Reports the runs of the scheduled job.
+    pub(super) async fn show_collection(
+        &self,
+        node: Option<String>,
+        responses: &AdminResponses,
+    ) -> Result<(), BoxError> {
+        if !self.is_running {
+            return Err("no registry runs with this configuration on this host: run this command with `--registry`".into());
+        }
+        self.collecting(responses).await?;
+        let runs = self.node.journal().runs().remove(COLLECTION_JOB).unwrap_or_default();
+        let status = CollectionStatus {
+            node,
+            is_running: runs.is_running,
+            ended_unix_ms: runs.last.as_ref().map(|last| unix_ms(last.at)),
+            result: runs.last.as_ref().and_then(|last| last.result.clone().ok()),
+            failure: runs.last.and_then(|last| last.result.err()),
+            next_unix_ms: runs.next.map(unix_ms),
+        };
+        responses.item(&status).await
     }
 
     /// Applies retention policies and collects the garbage of all repositories, whichever process

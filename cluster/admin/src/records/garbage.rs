@@ -3,6 +3,24 @@
 use serde::{Deserialize, Serialize};
 
 records! {
+    /// The scheduled garbage collection of a node since its start. Times are milliseconds since the
+    /// Unix epoch.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    pub struct CollectionStatus {
+        /// The node; nothing outside a cluster.
+        pub node: Option<String>,
+        /// Whether a run is in progress.
+        pub is_running: bool,
+        /// When the last run ended.
+        pub ended_unix_ms: Option<u64>,
+        /// What it did, unless it failed.
+        pub result: Option<String>,
+        /// Why it failed.
+        pub failure: Option<String>,
+        /// When the next run begins.
+        pub next_unix_ms: Option<u64>,
+    }
+
     /// The garbage that was collected in a repository.
     #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
     pub struct CollectedRepository {
