@@ -274,3 +274,13 @@ async fn a_retention_plan_names_the_tags_that_stay_and_go() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_status_of_garbage_collection_has_the_last_scheduled_run() {
+    let sandbox = Sandbox::builder().set("/storage/gcInterval", "1s").start().await;
+    wait::until("a run has ended", async || {
+        json_output(&sandbox, "gc status", &[])[0]["ended_unix_ms"].is_u64()
+    })
+    .await;
+    assert_eq!(json_output(&sandbox, "gc run", &["--dry-run"]), Vec::<Value>::new());
+}

@@ -73,6 +73,8 @@ async fn restored_tables_are_used_once_the_user_says_so() {
         dynamodb.restore(&dynamodb.back_up(&from).renamed(&from, "moved-"));
     }
     sandbox.set("/storage/cacheDriver", database);
+    let preview = sandbox.run_with("pair", &["--dry-run"]);
+    assert!(preview.code == Some(0) && preview.stdout.contains("would pair"), "{preview:?}");
     assert_stays_out(&mut sandbox, "storage.cacheDriver.cacheTablename").await;
     let paired = sandbox.run("pair");
     assert_eq!(paired.code, Some(0), "{paired:?}");

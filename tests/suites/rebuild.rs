@@ -328,3 +328,17 @@ async fn deleted_blobs_do_not_come_back() {
     }
     sandbox.client().get_manifest("a", "kept").await.expect(200);
 }
+
+#[tokio::test]
+async fn a_dry_run_counts_the_layouts_beside_the_running_registry() {
+    let sandbox = Sandbox::start().await;
+    sandbox.client().push_image("app", "v1", &Image::small(1)).await;
+    assert!(sandbox.run_with("pair", &["--dry-run"]).stderr.contains("nothing to pair"));
+    wait::until("the layout is written", async || {
+        let preview = sandbox.run_with("rebuild", &["--dry-run"]);
+        assert_eq!(preview.code, Some(0), "{preview:?}");
+        preview.stdout.ends_with("from 1 image layout\n")
+    })
+    .await;
+    assert_eq!(sandbox.client().tags("app").await, ["v1"]);
+}
