@@ -4,7 +4,7 @@
 //! Only processes that serve clients have a say, and only while they are alive. A command respects
 //! their rules and publishes none, and a process of an older release does neither.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -18,13 +18,16 @@ use zot_ports::writers::ProcessAddress;
 use zot_process::section_digest;
 use zot_projects::ImmutableTagMatcher;
 use zot_storage::{
-    Result,
+    Error, Result,
     writers::{PeerProcess, PublishedSettings, WriterGuard},
 };
 
 /// The largest section that is published in full, in bytes of JSON. A row in DynamoDB has 400 KB at
 /// most.
 const RULES_BYTES_MAX: usize = 128 << 10;
+
+/// When a client may try again while the rules of another process are unknown.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The rules of this process and of the others that use a store.
 #[derive(Debug)]
@@ -94,11 +97,23 @@ impl SharedRules {
         Ok(found)
     }
 
-    /// Reads the immutable tag rules of other processes again if they differ from those of this one.
-    /// So a rule ends as soon as the last process has dropped it.
+    /// Reads the immutable tag rules of other processes again, unless they were the same as those of
+    /// this one a moment ago. So a rule ends as soon as the last process has dropped it.
+    ///
+    /// Fails while a process has other rules that cannot be read.
     #[boxed]
-    pub(crate) async fn refresh_disputed_tag_rules(&self) -> Result<()> {
-        if self.are_tag_rules_disputed() { self.guard.refresh_peers().await } else { Ok(()) }
+    pub(crate) async fn refresh_tag_rules(&self) -> Result<()> {
+        if self.guard.are_peers_recent() && self.find_other_tag_rules(|_| true).is_none() {
+            return Ok(());
+        }
+        self.guard.refresh_peers().await?;
+        let Some(other) = self.find_other_tag_rules(|rules| !rules.is_array()) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "{other} has another `storage.immutableTags`, which this process cannot read: give all nodes the same file"
+        );
+        Err(Error::unavailable("the list of immutable tag rules", RETRY_AFTER, reason))
     }
 
     /// Adds what other processes forbid for a tag to the protection that it has `here`.
@@ -111,12 +126,16 @@ impl SharedRules {
         self.tag_matchers().iter().fold(here, |sum, rules| rules.protect(repository, tag, sum))
     }
 
-    fn are_tag_rules_disputed(&self) -> bool {
+    /// Returns a process with other immutable tag rules than this one, for which `matches` holds.
+    fn find_other_tag_rules(&self, matches: fn(&Value) -> bool) -> Option<ProcessAddress> {
         let key = SharedSection::ImmutableTags.key();
         let peers = self.guard.peers();
         let own = self.own.lock();
-        let mut theirs = peers.iter().filter_map(|peer| peer.settings.rules.get(key));
-        theirs.any(|rules| own.rules.get(key) != Some(rules))
+        let found = peers.iter().find(|peer| {
+            let theirs = peer.settings.rules.get(key);
+            theirs != own.rules.get(key) && theirs.is_some_and(matches)
+        });
+        found.map(|peer| peer.address.clone())
     }
 
     fn tag_matchers(&self) -> Arc<[ImmutableTagMatcher]> {

@@ -67,7 +67,7 @@ impl Process {
     }
 
     async fn protects(&self, tag: &str) -> bool {
-        self.shared.refresh_disputed_tag_rules().await.unwrap();
+        self.shared.refresh_tag_rules().await.unwrap();
         self.shared.protect("app", tag, TagProtection::default()).prevents_move
     }
 }
@@ -119,8 +119,10 @@ async fn an_older_release_disputes_nothing_and_unknown_settings_dispute_everythi
     assert!(own.spared().await.is_empty());
     let mut settings = PublishedSettings::default();
     settings.rules.insert(SharedSection::Retention.key().to_owned(), json!({"keepSigned": true}));
+    settings.rules.insert(SharedSection::ImmutableTags.key().to_owned(), json!("a digest"));
     other.publish(&settings).await;
     assert_eq!(own.spared().await, REPOSITORIES);
+    assert!(own.shared.refresh_tag_rules().await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -129,8 +131,10 @@ async fn a_tag_is_immutable_while_any_live_process_says_so() {
     let without = config(2, &[]);
     let with = config(2, &[("immutableTags", json!([{"tags": ["v*"]}]))]);
     let old = start(&stores, &without, true).await;
+    sleep(SILENCE).await;
     let new = start(&stores, &with, true).await;
-    sleep(Duration::from_secs(6)).await;
+    // Less than the pause between two heartbeats.
+    sleep(Duration::from_secs(1)).await;
     let command = start(&stores, &without, false).await;
     for process in [&old, &command] {
         assert!(process.protects("v1").await && !process.protects("latest").await);

@@ -105,7 +105,7 @@ fn unknown(error: RegistryError) -> Error {
 impl ImmutableTagRules for StoreTagRules {
     async fn refresh(&self, is_destructive: bool) -> Result<(), Error> {
         if let Some(shared) = self.shared.as_deref().filter(|_| is_destructive) {
-            shared.refresh_disputed_tag_rules().await?;
+            shared.refresh_tag_rules().await?;
         }
         let projects = &self.node.projects;
         let refreshed =

@@ -242,6 +242,12 @@ impl WriterGuard {
         self.peers.peers()
     }
 
+    /// Whether the [peers](Self::peers) were read within the last second. The heartbeats do not read
+    /// them while the bucket is unavailable.
+    pub fn are_peers_recent(&self) -> bool {
+        self.peers.is_recent()
+    }
+
     /// Brings the [peers](Self::peers) and the disputes about routes up to date, with one call of the
     /// database.
     #[boxed]

@@ -7,6 +7,7 @@ use tokio::{sync::watch, time::Instant};
 use zot_ports::writers::ProcessAddress;
 
 use super::{
+    FAST_PERIOD,
     heartbeat::{Heartbeat, PublishedSettings, StoreRoutes},
     observer::WriterObserver,
     routes::{RouteDispute, RouteDisputes, find_disputes},
@@ -82,6 +83,10 @@ impl PeerDirectory {
 
     pub(super) fn peers(&self) -> Arc<[PeerProcess]> {
         Arc::clone(&self.state.read().peers)
+    }
+
+    pub(super) fn is_recent(&self) -> bool {
+        self.state.read().read_at.is_some_and(|at| at.elapsed() < FAST_PERIOD)
     }
 
     pub(super) fn differences(&self) -> SettingDifferences {
