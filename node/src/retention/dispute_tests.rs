@@ -82,6 +82,9 @@ async fn a_disputed_policy_pauses_its_repositories_until_the_files_agree() {
         assert_eq!(process.spared().await, ["ci/app"]);
     }
     assert_eq!(Vec::from_iter(old.guard.differences().into_keys()), ["storage.retention"]);
+    let projects = ProjectDirectory::off();
+    let previewed = old.garbage.as_ref().unwrap().undisputed_rules(&projects).await.unwrap();
+    assert!(previewed.limits_tags(&"ci/app".parse().unwrap()));
 
     let corrected = config(100, &[]);
     old.garbage.as_ref().unwrap().replace_policies(&corrected.storage.default).unwrap();

@@ -104,6 +104,15 @@ impl GarbageSettings {
         Ok(CombinedRetention::new(self.policies(), projects).with_disputes(disputes.collect()))
     }
 
+    /// The same policies, as they apply once no process disputes them.
+    pub(super) async fn undisputed_rules(
+        &self,
+        projects: &ProjectDirectory,
+    ) -> zot_contract::Result<CombinedRetention> {
+        let projects = projects.refresh_with_placeholders().await?;
+        Ok(CombinedRetention::new(self.policies(), projects))
+    }
+
     /// When the next run begins, in milliseconds since the Unix epoch, if that is known.
     pub(super) fn next_run(&self, journal: &JobJournal) -> Option<u64> {
         let next_poll = journal.runs().get(CollectGarbage::NAME)?.next?;

@@ -66,7 +66,8 @@ impl RetentionPreviews {
         let Some(Some((retention, settings))) = store else {
             return Ok(RetentionPreview::default());
         };
-        let rules = settings.rules(&self.projects).await?;
+        // A dispute only postpones removals. An owner who saw none would take a policy for harmless.
+        let rules = settings.undisputed_rules(&self.projects).await?;
         if let Some(policies) = &proposed {
             rules.propose(name, policies);
         }
