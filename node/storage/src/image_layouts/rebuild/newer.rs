@@ -98,6 +98,12 @@ pub(super) fn lacking(
 }
 
 impl RemovalTraces {
+    /// Keeps only the traces of tags that the rows no longer have.
+    pub(super) fn of_deleted_tags(mut self, held: &RecordedContent) -> Self {
+        self.replaced_unix_ms.retain(|(tag, _), _| !held.tags.contains_key(tag));
+        self
+    }
+
     /// Reads the traces that may explain entries of an index.
     pub(super) async fn read(
         metadata: &dyn MetadataStore,

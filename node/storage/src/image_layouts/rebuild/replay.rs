@@ -7,7 +7,7 @@ use zot_ports::layouts::{LayoutChange, LayoutContent};
 
 use super::{
     LayoutImporter, TakenOver,
-    merge::{LayoutMergePlan, RecordedContent},
+    merge::{LayoutMergePlan, RecordedContent, tag},
     newer::{IndexAge, RemovalTraces, lacking},
 };
 use crate::{
@@ -39,6 +39,9 @@ impl LayoutImporter {
         let held = RecordedContent::read(self.content.metadata.as_ref(), name).await?;
         let traces =
             RemovalTraces::read(self.content.metadata.as_ref(), name, &entries, &held).await?;
+        // For the other tags, the push time decides. Their history may have one of these pushes only
+        // because it was rescued to an index that is older than the rows.
+        let traces = traces.of_deleted_tags(&held);
         let (mut plan, mut past) = (LayoutMergePlan::default(), BTreeMap::new());
         let mut manifests = BTreeMap::new();
         for image in images {
@@ -50,6 +53,10 @@ impl LayoutImporter {
             }
             manifests.extend(lacked.manifests.into_iter().map(|entry| (entry.digest, entry)));
             past.extend(lacked.past.into_iter().map(|value| (value.tag.clone(), value)));
+            // A later push prevails, also if the rows have it already.
+            for pushed in image.entries.iter().filter_map(tag) {
+                plan.tags.remove(&pushed);
+            }
             plan.tags.extend(lacked.tags);
         }
         if manifests.is_empty() && plan.tags.is_empty() {

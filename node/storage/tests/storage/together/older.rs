@@ -375,3 +375,27 @@ async fn a_rescued_index_undoes_no_deletion_if_the_rows_come_back() {
     engine.layouts.project().await.unwrap();
     assert_eq!(fixture.rebuilt_tags().await, ["a", "b", "latest"]);
 }
+
+#[tokio::test]
+async fn a_backup_that_replaces_dropped_rows_gets_the_last_value_of_a_rescued_tag() {
+    for is_backup_projected in [true, false] {
+        let fixture = OlderReleaseFixture::new();
+        let engine = fixture.start().await;
+        engine.layouts.rescue_pushes_to(fixture.layouts.clone());
+        let app = client(&engine, "app");
+        push_large(&app, 1, &["latest"]).await;
+        engine.layouts.project().await.unwrap();
+        push_large(&app, 2, &["latest"]).await;
+        if is_backup_projected {
+            engine.layouts.project().await.unwrap();
+        }
+        let backup = fixture.rows.backup();
+        push_large(&app, 3, &["latest"]).await;
+        let last = push_large(&app, 4, &["latest"]).await;
+        for rows in [MemoryMetadata::default().backup(), backup] {
+            fixture.rows.restore(&rows);
+            engine.layouts.project().await.unwrap();
+        }
+        assert_eq!(app.resolve("latest").await, Some(last), "{is_backup_projected}");
+    }
+}
