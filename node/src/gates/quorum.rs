@@ -55,8 +55,8 @@ impl FirstQuorum {
     }
 }
 
-/// A registry in which changes of images and projects wait for the first quorum. Pulls and logins do
-/// not.
+/// A registry in which changes of images and projects wait for the first quorum. So do other sites,
+/// which do not repeat a change that was acknowledged. Pulls and logins do not.
 #[derive(Debug)]
 struct QuorumRegistry {
     registry: Arc<dyn Registry>,
@@ -74,11 +74,12 @@ impl RegistryGate for QuorumRegistry {
         call: RegistryCall<'_>,
         work: Work<'w, T>,
     ) -> Work<'w, T> {
-        let is_change = call.method == RegistryMethod::WriteProjectRows
-            || matches!(
-                call.method.permission(),
-                CallPermission::Create | CallPermission::Push | CallPermission::Delete
-            );
+        let is_change =
+            matches!(call.method, RegistryMethod::WriteProjectRows | RegistryMethod::AnswerSite)
+                || matches!(
+                    call.method.permission(),
+                    CallPermission::Create | CallPermission::Push | CallPermission::Delete
+                );
         if !is_change || self.quorum.is_seen() {
             return work;
         }
