@@ -44,8 +44,8 @@ async fn wait_for_quorum(consensus: &Consensus) {
     let mut waiting = consensus.wait_for_quorum();
     if timeout(USUAL_WAIT, &mut waiting).await.is_err() {
         tracing::warn!(
-            "this node has seen no quorum of its cluster since it started: start the other nodes. Until then it serves pulls, and pushes \
-             and deletions get 503"
+            "this node has seen no quorum of its cluster since it started: start the other nodes, or form a new cluster if they \
+             are lost. Until then it serves pulls, and pushes and deletions get 503"
         );
         waiting.await;
         tracing::info!("this node has seen a quorum of its cluster: it accepts pushes");

@@ -144,7 +144,10 @@ impl PeerDirectory {
                 continue;
             };
             if !is_known {
-                let meanwhile = if own.rules.contains_key(section) {
+                // A node without `gc` publishes no retention rules, and pauses nothing.
+                let is_respected = own.rules.contains_key(section)
+                    && state.peers.iter().all(|peer| peer.settings.rules.contains_key(section));
+                let meanwhile = if is_respected {
                     ". Until then, whatever one of them keeps is kept"
                 } else {
                     ""
