@@ -10,7 +10,7 @@ use zot_project_commands::ManagementCommand;
 use crate::{
     control::{
         self,
-        target::{is_remote, without_config},
+        target_arguments::{is_remote, without_config},
     },
     help,
     mirror_config::MirrorArguments,
@@ -138,7 +138,7 @@ pub(crate) enum ZotCommand {
     },
     /// Verify all stored content, and show which images are damaged. Works whether the registry is
     /// running or stopped.
-    Scrub(control::target::TargetArguments),
+    Scrub(control::target_arguments::TargetArguments),
     /// Show the status of the pull-through cache and scheduled sync, or sync images now.
     Sync {
         #[command(subcommand)]

@@ -5,6 +5,7 @@ use std::{num::NonZeroUsize, path::PathBuf, process::ExitCode};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::Value;
+use zot_admin::AdminEvent;
 use zot_node::admin::{
     BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, back_up, list_backups, verify_backups,
 };
@@ -109,7 +110,7 @@ pub(crate) fn run(arguments: BackupArguments) -> ExitCode {
 }
 
 fn work<T>(
-    work: impl AsyncFnOnce(&mut (dyn FnMut(zot_node::admin::AdminEvent) + Send)) -> anyhow::Result<T>,
+    work: impl AsyncFnOnce(&mut (dyn FnMut(AdminEvent) + Send)) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     watch(work, drop)?
 }

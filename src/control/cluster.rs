@@ -10,7 +10,7 @@ use zot_config::Config;
 use zot_gateway::ClusterMembership;
 use zot_process::output;
 
-use super::{cluster_table, run_remotely, target::TargetArguments};
+use super::{cluster_table, run_remotely, target_arguments::TargetArguments};
 
 /// The commands on a cluster.
 #[derive(Debug, Subcommand)]

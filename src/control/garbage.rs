@@ -11,7 +11,7 @@ use zot_admin::{AdminOperation, CollectedRepository, PlannedContent};
 use zot_process::table::align;
 use zot_timing::since_epoch;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 use crate::readable::{count, duration, size};
 
 /// The commands on garbage.

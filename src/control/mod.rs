@@ -17,7 +17,7 @@ pub(crate) mod scan;
 pub(crate) mod scrub;
 pub(crate) mod sync;
 pub(crate) mod tags;
-pub(crate) mod target;
+pub(crate) mod target_arguments;
 pub(crate) mod verify_feature;
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -34,7 +34,7 @@ use zot_process::{escape, output};
 use zot_project_commands::{ApiClient, ConnectionArguments};
 use zot_runtime::telemetry::{AuditLog, LogGuard};
 
-use self::target::TargetArguments;
+use self::target_arguments::TargetArguments;
 use crate::{progress::StepTime, readable};
 
 /// The arguments of commands that need the configuration file.

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use zot_admin::{AdminOperation, ReplicationLine};
 use zot_process::table::align;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 use crate::readable::ago;
 
 /// The commands on replication.

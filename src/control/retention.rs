@@ -12,7 +12,7 @@ use zot_contract::HELD_UNTIL_CONFIRMED_UNIX_MS;
 use zot_oci::RepositoryName;
 use zot_process::table::align;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 use crate::readable::{ago, count, date, duration, size};
 
 /// The characters of a digest that are shown, with its algorithm.

@@ -8,7 +8,7 @@ use zot_admin::{AdminOperation, CheckedRule, ImageReference, RefusedImage};
 use zot_contract::BoxError;
 use zot_process::table::align;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 use crate::readable::ago;
 
 /// The commands on pull policies.

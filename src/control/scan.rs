@@ -7,7 +7,7 @@ use serde_json::Value;
 use zot_admin::{AdminOperation, FoundVulnerability, ImageName};
 use zot_process::table::align;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 
 /// The longest title in the table, in characters.
 const TITLE_MAX: usize = 60;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use zot_admin::{AdminOperation, CheckedImage};
 use zot_process::table::align;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 
 /// Runs the command. Fails if an image is damaged, or if its content could not be read.
 pub(crate) fn run(arguments: &TargetArguments) -> ExitCode {

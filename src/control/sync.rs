@@ -11,7 +11,7 @@ use zot_admin::{
 };
 use zot_process::table::align;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 use crate::readable::{ago, count, duration, size};
 
 /// The commands for the pull-through cache and scheduled sync.

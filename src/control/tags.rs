@@ -10,7 +10,7 @@ use zot_oci::Digest;
 use zot_process::{output, table::align};
 use zot_timing::unix_ms;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 use crate::readable::{ago, count, date};
 
 /// The advice for tags that cannot be found or restored.

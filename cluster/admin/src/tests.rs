@@ -119,7 +119,10 @@ fn a_shared_queue_counts_once_and_one_failure_is_enough() {
     let lines = json!([site(None), repository, site(Some("cut off")), repository]);
     let shared = merged(&AdminOperation::ShowReplication, MemberStorage::Shared, lines.clone());
     assert_eq!(json!(shared), json!([site(Some("cut off")), repository]));
-    assert_eq!(merged(&AdminOperation::ShowReplication, MemberStorage::Local, lines)[0]["waiting"], 4);
+    assert_eq!(
+        merged(&AdminOperation::ShowReplication, MemberStorage::Local, lines)[0]["waiting"],
+        4
+    );
 }
 
 #[test]
@@ -129,8 +132,10 @@ fn an_upstream_is_listed_once_with_the_waiting_tags_of_all_nodes() {
         waiting: vec![WaitingTag::default()],
         ..CopiedRepository::default()
     };
-    let busy = CopiedRepository { repository: Some("a".into()), next_unix_ms: Some(1), ..idle.clone() };
-    let entries = merged(&AdminOperation::ListCopies, MemberStorage::Shared, json!([idle, busy, idle]));
+    let busy =
+        CopiedRepository { repository: Some("a".into()), next_unix_ms: Some(1), ..idle.clone() };
+    let entries =
+        merged(&AdminOperation::ListCopies, MemberStorage::Shared, json!([idle, busy, idle]));
     assert_eq!(entries.len(), 1);
     assert_eq!(entries[0]["repository"], "a");
     assert_eq!(entries[0]["waiting"].as_array().unwrap().len(), 3);

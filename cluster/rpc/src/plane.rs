@@ -2,10 +2,10 @@
 
 use std::{future, net::SocketAddr, sync::Arc};
 
-use zot_admin::Administration;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use tokio::sync::watch;
+use zot_admin::Administration;
 use zot_cluster::{
     AuditedChange, BackgroundActivity, ClusterCall, ClusterState, ClusterView, ContentLossPolicy,
     NodeId, UntrustedCaller,

@@ -59,7 +59,7 @@ impl ClusterCall<'_> {
             Self::Undrain(_) => b"undrain",
             Self::Remove(..) => b"remove",
             Self::Join(_) => b"join",
- Self::Operation(_) => b"operation",
+            Self::Operation(_) => b"operation",
         }
     }
 
@@ -70,7 +70,9 @@ impl ClusterCall<'_> {
         // the same bytes.
         [PURPOSE, &[0], self.kind(), &[0], &issued_s].into_iter().for_each(|part| mac.update(part));
         match self {
-            Self::Peer(message) | Self::Audit(message) | Self::Operation(message) => mac.update(message),
+            Self::Peer(message) | Self::Audit(message) | Self::Operation(message) => {
+                mac.update(message)
+            }
             Self::Views | Self::Changes | Self::Status | Self::Activity => {}
             Self::Drain(node) | Self::Undrain(node) => mac.update(&node.0.to_be_bytes()),
             Self::Remove(node, loss) => {

@@ -7,9 +7,8 @@ use std::{
 
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
-use zot_admin::{CheckedRule, RefusedImage};
-
 use serde_json::Value;
+use zot_admin::{CheckedRule, RefusedImage};
 use zot_auth::{accounts::UserRecordStore, authz::AccessPolicy};
 use zot_cluster::{ClaimSealer, GrantedActions, GrantedRights};
 use zot_config::{Config, extensions::TrustConfig, http::pull_rules::PullRules};

@@ -7,7 +7,6 @@ use zot_admin::{
     AdminCall, AdminOperation, AdminResponses, AdminStream, Administration, start_operation,
 };
 use zot_contract::BoxError;
-
 use zot_oci::RepositoryName;
 use zot_runtime::schedule::ProcessRoles;
 

@@ -2,10 +2,13 @@
 
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
-use zot_admin::Administration;
 use bytes::Bytes;
-use futures::{StreamExt as _, stream::{self, BoxStream}};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 use parking_lot::Mutex;
+use zot_admin::Administration;
 use zot_cluster::{
     AuditedChange, BackgroundActivity, ClaimKeys, ClusterCall, ClusterState, ClusterView,
     ContentLossPolicy, NodeId, UntrustedCaller,
@@ -61,9 +64,6 @@ pub struct ConsensusPlane {
     audited: Mutex<Vec<AuditedChange>>,
 }
 
-
-
-
 impl ConsensusPlane {
     /// Responds to callers that know one of the cluster secrets.
     pub fn new(consensus: Consensus, keys: impl Into<ClaimKeys>) -> Self {
@@ -76,10 +76,12 @@ impl ConsensusPlane {
         }
     }
 
-
-
     /// Also serves the changes, the background work and the administration of a node.
-    pub(super) fn serving(self, node: &Arc<StorageNode>, administration: NodeAdministration) -> Self {
+    pub(super) fn serving(
+        self,
+        node: &Arc<StorageNode>,
+        administration: NodeAdministration,
+    ) -> Self {
         Self { node: Some((Arc::clone(node), administration)), ..self }
     }
 }

@@ -42,7 +42,7 @@ use zot_storage::metadata_cache::MetadataCache;
 
 use self::{address::NodeEndpoint, consensus_plane::GrpcConsensusTransport, state_disk::StateDisk};
 use crate::{
- NodeAdministration, StorageNode,
+    NodeAdministration, StorageNode,
     gates::{AuthorizedRegistry, OwnedRegistry, TracedRegistry},
     metrics,
 };
@@ -152,7 +152,8 @@ impl ClusteredNode {
         let vouched = AuthorizedRegistry::new(owned, claims.clone()).with_projects(node.projects());
         let registry: Arc<dyn Registry> = Arc::new(TracedRegistry::new(Arc::new(vouched)));
         let administration = NodeAdministration::new(node, roles(storage, &consensus, ownership));
-        let agreement = ConsensusPlane::new(consensus.clone(), claims).serving(node, administration);
+        let agreement =
+            ConsensusPlane::new(consensus.clone(), claims).serving(node, administration);
         let services =
             PlaneServices { registry: Arc::clone(&registry), cluster: Some(Arc::new(agreement)) };
         let (stop, served) = (CancellationToken::new(), CancellationToken::new());

@@ -14,8 +14,7 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "zot",
         "zot-admin zot-archive zot-cluster zot-config zot-contract zot-gateway zot-graph zot-macros \
-         zot-migration zot-node zot-oci zot-process zot-project-commands zot-rpc zot-runtime \
-         zot-timing",
+         zot-migration zot-node zot-oci zot-process zot-project-commands zot-runtime zot-timing",
     ),
     (
         "zot-gateway",
@@ -79,7 +78,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "zot-replication",
-        "zot-admin zot-cluster zot-config zot-contract zot-graph zot-macros zot-metrics zot-oci \
+        "zot-admin zot-config zot-contract zot-graph zot-macros zot-metrics zot-oci \
          zot-registry-client zot-runtime zot-storage zot-tests zot-timing",
     ),
     (

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-use zot_admin::{AdminCall, AdminMessage, AdminStream, SILENCE_MAX};
-use zot_runtime::telemetry::chain;
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use prost::Message as _;
 use tokio::time::timeout;
 use tonic::{Response, transport::Channel};
+use zot_admin::{AdminCall, AdminMessage, AdminStream, SILENCE_MAX};
 use zot_cluster::{
     AuditedChange, BackgroundActivity, ClusterState, ClusterView, ContentLossPolicy, NodeId,
 };
 use zot_contract::RegistryChanges;
 use zot_macros::boxed;
 use zot_proto::v1::{self, cluster_service_client::ClusterServiceClient};
+use zot_runtime::telemetry::chain;
 
 use crate::{
     InvalidAddress, MESSAGE_BYTES_MAX, NodeDialer, PlaneError,
@@ -190,7 +190,8 @@ impl ClusterClient {
 async fn next_message(
     lines: &mut tonic::Streaming<v1::OperationLine>,
 ) -> Result<AdminMessage, PlaneError> {
-    let line = timeout(SILENCE_MAX, lines.message()).await.map_err(|_| plane_overdue(SILENCE_MAX))?;
+    let line =
+        timeout(SILENCE_MAX, lines.message()).await.map_err(|_| plane_overdue(SILENCE_MAX))?;
     let line = line.map_err(|refusal| plane_error(&refusal))?;
     let line = line.ok_or_else(|| PlaneError::Unavailable("the node is stopping".into()))?;
     serde_json::from_slice(&line.content).map_err(|error| PlaneError::Unavailable(error.into()))

@@ -2,7 +2,6 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use zot_admin::{AdminCall, AdminMessage, failure};
 use futures::{
     Stream, StreamExt as _,
     stream::{self, BoxStream},
@@ -11,6 +10,7 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response};
+use zot_admin::{AdminCall, AdminMessage, failure};
 use zot_cluster::{ClusterView, NodeId};
 use zot_contract::RegistryChanges;
 use zot_proto::v1::{self, cluster_service_server::ClusterService};

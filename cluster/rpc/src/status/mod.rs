@@ -284,9 +284,11 @@ pub(crate) fn plane_error(status: &Refusal) -> PlaneError {
             PlaneError::Refused { reason: status.message().to_owned() }
         }
         Code::Unimplemented => PlaneError::Refused {
-            reason: "it runs an earlier release, which does not know this request: upgrade it".into(),
+            reason: "it runs an earlier release, which does not know this request: upgrade it"
+                .into(),
         },
-        _ if is_of_start(status) => { PlaneError::Unavailable(Box::new(StartingNode { doing: status.message().to_owned() }))
+        _ if is_of_start(status) => {
+            PlaneError::Unavailable(Box::new(StartingNode { doing: status.message().to_owned() }))
         }
         _ => PlaneError::Unavailable(rebuilt(texts(status))),
     }

@@ -33,7 +33,6 @@ const LOGIN_HELP: &str = "set ZOT_USER and ZOT_PASSWORD, or use `--login NAME --
 
 /// The registry, the login and the output format.
 #[derive(Debug, Args)]
-
 pub struct ConnectionArguments {
     /// The registry, such as `registry.example` or `http://127.0.0.1:8080`; `$ZOT_REGISTRY` by default.
     #[arg(long, global = true, help_heading = "Registry", value_name = "URL")]

@@ -60,7 +60,9 @@ pub(super) fn section() -> ApiSection {
             move |Extension(context): Extension<AdminContext>, query: ApiQuery, body: JsonBody| {
                 let mut parameters = body.0.as_object().cloned().unwrap_or_default();
                 for name in operation.query {
-                    parameters.extend(query.text(name).map(|it| ((*name).to_owned(), it.into())));
+                    if let Some(text) = query.text(name) {
+                        parameters.insert((*name).to_owned(), Value::from(text));
+                    }
                 }
                 std::future::ready(execute(context, route, parameters))
             };

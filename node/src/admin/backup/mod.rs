@@ -13,7 +13,6 @@ mod lost_projects;
 mod origin;
 mod place;
 mod restore;
-
 mod spool;
 
 use std::{

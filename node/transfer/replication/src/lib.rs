@@ -60,7 +60,6 @@ pub use zot_registry_client::{PeerError, SiteLink};
 #[cfg(any(test, fuzzing))]
 pub use self::message::read_any as read_site_message;
 
-
 /// Creates the client for a configured site.
 pub type SiteConnector<'a> = &'a dyn Fn(&ReplicationSite) -> Result<Arc<dyn SiteLink>, BoxError>;
 

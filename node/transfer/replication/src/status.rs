@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
-
 use tokio::time::{sleep, timeout};
 use zot_admin::{PeerStatus, RepositoryStatus};
 use zot_macros::boxed;
@@ -17,10 +16,6 @@ use super::{Replicator, metrics, peer::ReplicationPeer};
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// How long the status waits for the lists of repositories.
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
-
-
-
-
 
 impl Replicator {
     /// Returns the state of each site and target, for the repositories of this process.

@@ -13,7 +13,8 @@ use zot_timing::milliseconds;
 
 use super::writer::ManifestWriter;
 use crate::{
- RETENTION, content::ContentStore,
+    RETENTION,
+    content::ContentStore,
     tables::{
         RetentionTable, TagHistoryTable,
         rows::{ManifestRow, PastTagRow, RetentionRow, TagRow},

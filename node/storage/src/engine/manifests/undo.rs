@@ -7,11 +7,9 @@ use zot_oci::{Digest, RepositoryName, Tag};
 use zot_ports::metadata::Stored;
 
 use super::history::TagHistory;
-use crate::{
-    tables::{
-        SchemaTable, TagHistoryTable,
-        rows::{ImageOrigin, TagRow, is_push_time_exact},
-    },
+use crate::tables::{
+    SchemaTable, TagHistoryTable,
+    rows::{ImageOrigin, TagRow, is_push_time_exact},
 };
 
 /// The last entry in the history of a tag that has a manifest.
