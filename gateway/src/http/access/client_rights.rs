@@ -178,10 +178,12 @@ impl ClientRights<'_> {
             return Err(refusal.detail("reason", NO_ADMINISTRATORS));
         }
         // A group that an API key only remembers makes no administrator.
-        if !policy.is_admin(&self.who.with_confirmed_groups(), &self.asked) {
+        let who = self.who.with_confirmed_groups();
+        if !policy.is_admin(&who, &self.asked) {
             return Err(self.denied(self.who.user().map(|_| NO_ADMINISTRATOR)));
         }
-        let Some(action) = actions.iter().find(|action| !policy.admin_policy_has(**action)) else {
+        let is_granted = |action| policy.admin_policy_grants(&who, &self.asked, action);
+        let Some(action) = actions.iter().copied().find(|action| !is_granted(*action)) else {
             return Ok(());
         };
         let action = action.as_str();

@@ -323,9 +323,19 @@ impl AccessPolicy {
         matches!(&self.basis, AccessPolicyMode::Rules(rules) if rules.admin.names_anybody())
     }
 
-    /// Whether `adminPolicy` lists an action.
-    pub fn admin_policy_has(&self, action: RepositoryAction) -> bool {
-        matches!(&self.basis, AccessPolicyMode::Rules(rules) if rules.admin.has_action(action))
+    /// Whether `adminPolicy` grants `who` an action on the whole registry, under its conditions.
+    pub fn admin_policy_grants(
+        &self,
+        who: &Identity,
+        asked: &AuthRequestParts<'_>,
+        action: RepositoryAction,
+    ) -> bool {
+        let AccessPolicyMode::Rules(rules) = &self.basis else { return false };
+        let wish = RequestedAction { action, repository: "", reference: None };
+        let facts = ConditionVariables::new(&rules.language, who, asked, &wish, true);
+        let mut holds =
+            |conditions: &[CompiledCondition]| facts.hold(conditions) == ConditionResult::Yes;
+        rules.admin.grants(who, action, &mut holds)
     }
 
     /// Whether there are rules, which say who is an administrator. Without them, everyone who may

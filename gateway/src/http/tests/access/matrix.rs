@@ -82,7 +82,7 @@ macro_rules! words {
 /// The words of endpoints that have a path only if they are configured: `tests/home.rs`,
 /// `metrics.rs` and `search.rs` have their cases, those of trusted keys are in the suite of
 /// clients, those of accepted images in that of cooldowns, and those of the management API in
-/// `project_api/matrix.rs`.
+/// `project_api/matrix.rs` and `administration/matrix.rs`.
 const ELSEWHERE: [&str; 6] = ["projects", "home", "metrics", "search", "trustedkeys", "accepted"];
 
 words! {

@@ -1,5 +1,6 @@
 //! Access control over HTTP, for clients with and without credentials.
 
+mod admin;
 mod api;
 mod catalog;
 mod denials;
