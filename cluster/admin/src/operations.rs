@@ -64,7 +64,7 @@ operations! {
         }
         => RestoredTag, POST "/admin/tags/restore", Update, Repository(repository);
 
-        /// Restores deleted tags.
+        /// Restores deleted tags. It needs a repository, a time or both.
         RestoreTags {
             /// The repository; all of them without it.
             repository: Option<RepositoryName>,

@@ -40,7 +40,7 @@ macro_rules! records {
     ($(
         $(#[doc = $doc:tt])*
         #[derive($($derive:ident),*)]
-        $(#[serde(rename_all = $case:tt)])?
+        $(#[serde($($container:tt)*)])?
         pub struct $name:ident {$(
             $(#[doc = $field_doc:tt])*
             $(#[serde($($option:tt)*)])?
@@ -49,7 +49,7 @@ macro_rules! records {
     )*) => {$(
         $(#[doc = $doc])*
         #[derive($($derive),*)]
-        $(#[serde(rename_all = $case)])?
+        $(#[serde($($container)*)])?
         pub struct $name {$(
             $(#[doc = $field_doc])*
             $(#[serde($($option)*)])?
@@ -59,18 +59,20 @@ macro_rules! records {
         impl $crate::schema::JsonSchema for $name {
             fn schema() -> serde_json::Value {
                 let fields = [$(field!($field: $type, [$($field_doc)*], [$($($option)*)?])),*];
-                $crate::schema::object(concat!($($doc),*), concat!($($case)?), &fields)
+                let options = stringify!($($($container)*)?);
+                $crate::schema::object(concat!($($doc),*), options, &fields)
             }
         }
     )*};
 }
 
-/// Returns the schema of an object. `case` is the value of its `rename_all`.
-pub(crate) fn object(description: &str, case: &str, fields: &[FieldDeclaration]) -> Value {
+/// Returns the schema of an object. `options` is the content of its `#[serde(…)]`.
+pub(crate) fn object(description: &str, options: &str, fields: &[FieldDeclaration]) -> Value {
+    let is_camel_case = options.contains("camelCase");
     let mut properties = json!({});
     let mut required = Vec::new();
     for field in fields.iter().filter(|field| field.options != "skip") {
-        let name = if case == "camelCase" { camel_case(field.name) } else { field.name.to_owned() };
+        let name = if is_camel_case { camel_case(field.name) } else { field.name.to_owned() };
         properties[&name] = (field.schema)();
         if !field.description.is_empty() {
             properties[&name]["description"] = field.description.trim().into();

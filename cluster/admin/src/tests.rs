@@ -56,6 +56,8 @@ fn a_misspelt_parameter_does_not_widen_an_operation() {
     assert_eq!(refusal, "parameter `repo` is unknown: this operation has repository");
     assert!(parse("CollectGarbage", &json!({"dryRun": true})).unwrap_err().contains("has none"));
     assert!(parse("RestoreTag", &json!({"repository": "a"})).unwrap_err().contains("`tag`"));
+    let images = json!({"images": [{"repository": "a", "tags": "v1"}]});
+    assert!(parse("CopyImages", &images).unwrap_err().contains("`tags`"));
 }
 
 #[test]

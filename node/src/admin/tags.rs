@@ -63,6 +63,12 @@ impl NodeAdministration {
         removed_since_unix_ms: Option<u64>,
         responses: &AdminResponses,
     ) -> Result<(), BoxError> {
+        if only.is_none() && removed_since_unix_ms.is_none() {
+            return Err(
+                "name the tags to restore: with `repository`, `removed_since_unix_ms` or both"
+                    .into(),
+            );
+        }
         for store in self.node.stores() {
             for name in self.repositories_in(store, only.as_ref()).await? {
                 let on_progress = |done: usize, all: usize| {

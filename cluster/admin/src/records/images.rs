@@ -9,6 +9,7 @@ use zot_oci::{ManifestReference, RepositoryName, Tag};
 records! {
     /// A repository, or one of its tags.
     #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
     pub struct ImageName {
         /// The repository.
         pub repository: RepositoryName,
@@ -18,6 +19,7 @@ records! {
 
     /// An image by its tag or its digest.
     #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
     pub struct ImageReference {
         /// The repository.
         pub repository: RepositoryName,
