@@ -48,6 +48,10 @@ impl NodeAdministration {
         responses: AdminResponses,
     ) -> Result<(), BoxError> {
         use AdminOperation as O;
+        if call.operation.is_change() {
+            // Operations use the stores directly, so no gate holds them back.
+            self.node.first_quorum().expect_seen().await?;
+        }
         let responses = &responses;
         let user = call.user.as_deref();
         match call.operation {

@@ -46,6 +46,11 @@ impl FirstQuorum {
         self.is_seen()
     }
 
+    /// Like [`Self::wait`], but returns the reason why the node must change nothing.
+    pub(crate) async fn expect_seen(&self) -> std::result::Result<(), &'static str> {
+        if self.wait().await { Ok(()) } else { Err(UNSEEN) }
+    }
+
     /// Wraps `registry`, unless no quorum is needed.
     pub(crate) fn around(&self, registry: Arc<dyn Registry>) -> Arc<dyn Registry> {
         if self.is_seen() {
