@@ -52,7 +52,7 @@ impl GatewayAdministration {
                     }
                     _ => {
                         let cluster =
-                            config.cluster.as_ref().ok_or("this registry is no cluster")?;
+                            config.cluster.as_ref().ok_or("this registry is not a cluster")?;
                         let source = "the gateway's configuration".to_owned();
                         let members = ClusterMembership { cluster, source, node: None };
                         vec![members.execute(&operation).await?]

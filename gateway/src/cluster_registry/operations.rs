@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 use zot_admin::{
     AdminCall, AdminEvent, AdminMessage, AdminResponses, AdminStream, Administration,
-    OperationTarget, start_operation,
+    OperationTarget, SILENCE_MAX, start_operation,
 };
 use zot_cluster::{ClusterView, Member, MemberStorage, RepositoryPlacement};
 use zot_contract::BoxError;
@@ -151,9 +151,11 @@ impl Relay<'_> {
     /// Starts the operation. It goes to the next candidate only if the last one cannot have begun it.
     async fn start(&self, candidates: &[&Member]) -> Result<(String, AdminStream), NodeFailure> {
         let mut last = NodeFailure { node: String::new(), reason: String::new() };
-        for member in candidates {
+        for (index, member) in candidates.iter().enumerate() {
             let node = self.view.name_of(member.id);
-            let client = match self.connect(member).await {
+            // A node that nobody can replace may be slow.
+            let within = if index + 1 < candidates.len() { RESPONSE_TIMEOUT } else { SILENCE_MAX };
+            let client = match self.connect(member, within).await {
                 Ok(client) => client,
                 Err(reason) => {
                     last = NodeFailure { node, reason };
@@ -170,13 +172,16 @@ impl Relay<'_> {
         Err(last)
     }
 
-    async fn connect(&self, member: &Member) -> Result<ClusterClient, String> {
+    async fn connect(&self, member: &Member, within: Duration) -> Result<ClusterClient, String> {
         let client = ClusterClient::dial(self.dialer, &member.address);
         let client = client.map_err(|error| error.to_string())?;
-        match timeout(RESPONSE_TIMEOUT, client.status()).await {
+        match timeout(within, client.status()).await {
             Ok(Ok(_)) => Ok(client),
-            Ok(Err(PlaneError::Unavailable(_))) | Err(_) => Err("it does not respond".to_owned()),
+            Ok(Err(PlaneError::Unavailable(cause))) => {
+                Err(format!("it does not respond: {}", chain(&*cause)))
+            }
             Ok(Err(error)) => Err(chain(&error).to_string()),
+            Err(_) => Err("it does not respond".to_owned()),
         }
     }
 }

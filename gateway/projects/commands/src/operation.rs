@@ -68,8 +68,9 @@ impl ApiClient {
         let sent = sent.map_err(reqwest::Error::without_url);
         let response = sent.with_context(|| format!("send a request to {base}"))?;
         let status = response.status();
-        let media_type = response.headers().get(CONTENT_TYPE);
-        if status.is_success() && media_type.is_some_and(|it| it == "application/jsonl") {
+        // A proxy may add a `charset`.
+        let media_type = response.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+        if status.is_success() && media_type.is_some_and(|it| it.starts_with("application/jsonl")) {
             return Ok(response);
         }
         let body = timeout(SILENCE_MAX, first_json(response)).await;
