@@ -27,7 +27,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use zot_admin::{AdminEvent, AdminOperation, AdminProgress};
+use zot_admin::{AdminEvent, AdminOperation, AdminProgress, repository_of};
 use zot_config::Config;
 use zot_node::admin::check_owners;
 use zot_process::{escape, output};
@@ -66,7 +66,7 @@ fn run_judged<T: DeserializeOwned>(
 ) -> ExitCode {
     let json = arguments.connection.json;
     let Some(path) = &arguments.config else {
-        return print(json, run_remotely(&arguments.connection, request), draw, is_good);
+        return print_remote(&arguments.connection, request, draw, is_good);
     };
     let Some((config, logs)) = output::begin_to_print(path) else { return ExitCode::FAILURE };
     print(json, run_request(&config, request, logs.as_ref()), draw, is_good)
@@ -121,18 +121,51 @@ fn audit(config: &Config, logs: &LogGuard) -> anyhow::Result<Option<AuditLog>> {
     Ok(audit)
 }
 
+/// Runs an operation through the management API, and prints its result.
+fn print_remote<T: DeserializeOwned>(
+    connection: &ConnectionArguments,
+    operation: &AdminOperation,
+    draw: impl FnOnce(Vec<T>) -> String,
+    is_good: impl FnOnce(&[Value]) -> bool,
+) -> ExitCode {
+    let mut items = Vec::new();
+    let outcome = receive_items(connection, operation, &mut items);
+    if operation.merger().is_none() {
+        // The items of several nodes arrive interleaved.
+        items.sort_by(|one, other| repository_of(one).cmp(&repository_of(other)));
+    }
+    match outcome {
+        Ok(()) => print(connection.json, Ok(items), draw, is_good),
+        // People can use what the other nodes have reported. A script could take it for the whole.
+        Err(error) if !connection.json && !items.is_empty() => {
+            let _printed = print(false, Ok(items), draw, is_good);
+            output::failed(&error.context("the result is incomplete"))
+        }
+        Err(error) => output::failed(&error),
+    }
+}
+
 /// Runs an operation through the management API, and returns the parts of its result.
 fn run_remotely(
     connection: &ConnectionArguments,
     operation: &AdminOperation,
 ) -> anyhow::Result<Vec<Value>> {
+    let mut items = Vec::new();
+    receive_items(connection, operation, &mut items)?;
+    Ok(items)
+}
+
+/// Adds the parts of a remote operation's result to `items`, also if it fails later.
+fn receive_items(
+    connection: &ConnectionArguments,
+    operation: &AdminOperation,
+    items: &mut Vec<Value>,
+) -> anyhow::Result<()> {
     let client = ApiClient::connect(connection)?;
     if operation.is_change() {
         output::print_stderr(format_args!("registry: {}", client.base));
     }
-    let mut items = Vec::new();
-    watch(async |take| client.run_operation(operation, take).await, |item| items.push(item))??;
-    Ok(items)
+    watch(async |take| client.run_operation(operation, take).await, |item| items.push(item))?
 }
 
 /// Runs an operation with a configuration, and returns the parts of its result.

@@ -25,7 +25,7 @@ mod service;
 mod tests;
 
 pub use declare::{AdminPermission, AdminRoute, OperationTarget};
-pub use merge::ResultMerger;
+pub use merge::{ResultMerger, repository_of};
 pub use operations::{ADMIN_ROUTES, AdminOperation};
 pub use records::*;
 pub use responses::{

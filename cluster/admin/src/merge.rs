@@ -27,6 +27,11 @@ impl AdminOperation {
     }
 }
 
+/// Returns the repository that an item of a result names, if it names one.
+pub fn repository_of(item: &Value) -> Option<&str> {
+    item["repository"].as_str().or(item["imageName"].as_str())
+}
+
 fn typed<T: Serialize + DeserializeOwned>(
     items: Vec<Value>,
     merge: impl FnOnce(Vec<T>) -> Vec<T>,
