@@ -12,8 +12,9 @@ use axum::{
 use futures::StreamExt as _;
 use serde_json::{Map, Value, json};
 use zot_admin::{
-    ADMIN_ROUTES, AdminCall, AdminMessage, AdminOperation, AdminPermission, AdminProgress,
-    AdminRoute, Administration, JsonSchema as _, OperationTarget,
+    ADMIN_ROUTES, AdminCall, AdminEvent, AdminMessage, AdminOperation, AdminPermission,
+    AdminProgress, AdminRoute, AdminStream, Administration, JsonSchema as _, OperationTarget,
+    repository_of,
 };
 use zot_auth::{AuthService, authz::RepositoryAction};
 use zot_oci::ErrorCode;
@@ -28,6 +29,7 @@ use crate::http::{context::HandlerContext, error::HttpRefusal};
 const JSON_LINES: &str = "application/jsonl";
 /// Makes nginx pass each line on at once.
 const PROXY_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+const PRIVATE_OMITTED: &str = "the repositories of private upstreams are left out: run the command with the configuration file to see them";
 
 /// What the handler needs of the gateway and of the client.
 #[derive(Clone)]
@@ -150,7 +152,11 @@ fn execute(
         let parameters = Value::from(operation.parameters());
         tracing::info!(target: AUDITED, operation = route.name, %parameters, user, request, "started an administrative operation");
     }
-    let messages = administration.execute(AdminCall { operation, user: user.clone(), node: None });
+    let call = AdminCall { operation, user: user.clone(), node: None };
+    let mut messages = administration.execute(call);
+    if !is_change {
+        messages = hide_private(messages, move |name| access.policy().is_private_upstream(name));
+    }
     let lines = messages.map(move |message| {
         match &message {
             AdminMessage::Done {} if is_change => {
@@ -179,5 +185,44 @@ fn refuse_private(access: &AuthService, operation: &AdminOperation) -> Result<()
             Err(HttpRefusal::new(StatusCode::FORBIDDEN, ErrorCode::Denied).detail("reason", reason))
         }
         _ => Ok(()),
+    }
+}
+
+/// Leaves these images out of a list of the whole registry too, and says so once.
+fn hide_private(
+    messages: AdminStream,
+    is_private: impl Fn(&str) -> bool + Send + 'static,
+) -> AdminStream {
+    let mut remark = Some(AdminMessage::Event(AdminEvent::Remark(PRIVATE_OMITTED.to_owned())));
+    let shown = messages.map(move |message| match &message {
+        AdminMessage::Event(AdminEvent::Item(item))
+            if repository_of(item).is_some_and(&is_private) =>
+        {
+            // Without any line, the caller would give up.
+            remark.take().unwrap_or(AdminMessage::Heartbeat {})
+        }
+        _ => message,
+    });
+    shown.boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_list_of_the_whole_registry_has_no_private_images() {
+        let lines = json!([
+            { "item": { "repository": "private" } },
+            { "item": { "repository": "public" } },
+            { "item": { "imageName": "private" } },
+            { "done": {} },
+        ]);
+        let messages: Vec<AdminMessage> = serde_json::from_value(lines.clone()).unwrap();
+        let shown = hide_private(futures::stream::iter(messages).boxed(), |name| name == "private");
+        let shown: Vec<AdminMessage> = shown.collect().await;
+        let expected =
+            json!([{ "remark": PRIVATE_OMITTED }, lines[1], { "heartbeat": {} }, lines[3]]);
+        assert_eq!(json!(shown), expected);
     }
 }
