@@ -27,19 +27,26 @@ pub(crate) struct TargetArguments {
 }
 
 /// Whether a command line is for a registry at a URL. The environment decides only if no argument
-/// can be a configuration file, so that a misspelt file never sends a command to another registry.
+/// can be a configuration file, so that a misspelt file does not send a command to another registry.
 pub(crate) fn is_remote(arguments: &[OsString], has_registry_variable: bool) -> bool {
     let words: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
+    let mut others = words.windows(2).filter(|pair| pair[0] != "--ca-file").map(|pair| &*pair[1]);
     if words.iter().any(|word| word == "--registry" || word.starts_with("--registry=")) {
-        return true;
+        // The parser then refuses to have both, instead of taking the file for a repository.
+        return !others.any(|word| has_config_extension(word) && is_file(word));
     }
-    let names_config = words.windows(2).any(|pair| {
-        let path = Path::new(&*pair[1]);
-        let has_extension =
-            path.extension().is_some_and(|it| EXTENSIONS.iter().any(|ext| it == *ext));
-        pair[0] != "--ca-file" && (has_extension || path.exists() && !path.is_dir())
-    });
-    has_registry_variable && !names_config
+    let may_be_config =
+        |word: &str| word.starts_with(['/', '.']) || has_config_extension(word) || is_file(word);
+    has_registry_variable && !others.any(may_be_config)
+}
+
+fn has_config_extension(word: &str) -> bool {
+    word.rsplit_once('.').is_some_and(|(_, extension)| EXTENSIONS.contains(&extension))
+}
+
+/// Pipes and devices count too.
+fn is_file(word: &str) -> bool {
+    Path::new(word).metadata().is_ok_and(|found| !found.is_dir())
 }
 
 /// Removes the positional configuration file from all commands that can do without it, so that their
@@ -70,6 +77,8 @@ mod tests {
         assert!(!remote("zot retention plan app", false));
         assert!(!remote("zot retention confirm missing.yaml", true));
         assert!(!remote("zot retention confirm Cargo.lock", true));
-        assert!(!remote("zot retention confirm /dev/null", true));
+        assert!(!remote("zot retention confirm /etc/zot/missing", true));
+        assert!(!remote("zot retention confirm Cargo.toml --registry r.example", false));
+        assert!(remote("zot retention confirm schemas.json --registry r.example", false));
     }
 }
