@@ -16,13 +16,21 @@ use zot_timing::unix_ms;
 use super::execute::NodeAdministration;
 
 impl NodeAdministration {
-    /// Says how the scheduled copies went.
-    pub(super) async fn list_copies(&self, responses: &AdminResponses) -> Result<(), BoxError> {
+    /// Says how the scheduled copies went. Every node's schedule has all repositories, but only an
+    /// owner knows their state. So a report that a gateway merges has `only_own` ones.
+    pub(super) async fn list_copies(
+        &self,
+        only_own: bool,
+        responses: &AdminResponses,
+    ) -> Result<(), BoxError> {
         if !self.is_running {
             return Err("no registry runs with this configuration, and only a running one knows its sync status".into());
         }
         for copying in &self.copies()? {
-            let states = copying.states();
+            let mut states = copying.states();
+            if only_own {
+                states.retain(|state| state.repository.as_ref().is_none_or(|it| (self.owns)(it)));
+            }
             let mut upstream = described(copying);
             if copying.has_cooldown() {
                 let held = copying.held_tags(&*self.owns).await?;

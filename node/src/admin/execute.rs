@@ -72,7 +72,7 @@ impl NodeAdministration {
                 self.restore_tags(user, repository, removed_since_unix_ms, responses).await
             }
             O::ScanImage { image } => self.scan_image(&image, responses).await,
-            O::ListCopies => self.list_copies(responses).await,
+            O::ListCopies => self.list_copies(call.node.is_some(), responses).await,
             O::CopyImages { images } => self.copy_images(&images, responses).await,
             O::AcceptImages { images } => self.accept_images(&images, responses).await,
             O::ShowReplication => self.show_replication(responses).await,
