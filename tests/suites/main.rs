@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod access;
+mod administration;
 mod adopt;
 mod archives;
 mod backup;

@@ -1,6 +1,6 @@
 //! A client that checks every request and response against the registry's OpenAPI description.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use boon::{Compiler, SchemaIndex, Schemas};
 use serde_json::Value;
@@ -9,8 +9,10 @@ use zot_tests::{Client, Reply};
 use super::Login;
 
 pub(super) const PREFIX: &str = "/zot/api/v1";
+const JSON: &str = "application/json";
+const JSON_LINES: &str = "application/jsonl";
 
-pub(super) struct DescribedApi {
+pub(crate) struct DescribedApi {
     client: Client,
     description: Value,
     schemas: Schemas,
@@ -19,7 +21,7 @@ pub(super) struct DescribedApi {
 }
 
 impl DescribedApi {
-    pub(super) async fn of(client: Client) -> Self {
+    pub(crate) async fn of(client: Client) -> Self {
         let description = client.get(&format!("{PREFIX}/openapi.json")).await.expect(200).json();
         assert_eq!(description["servers"][0]["url"], PREFIX);
         let (mut compiler, mut schemas) = (Compiler::new(), Schemas::new());
@@ -34,15 +36,16 @@ impl DescribedApi {
         Self { client, description, schemas, indexes }
     }
 
-    /// The IDs of all operations.
-    pub(super) fn operations(&self) -> impl Iterator<Item = &str> {
-        let paths = self.description["paths"].as_object().unwrap().values();
-        let operations = paths.flat_map(|path| path.as_object().unwrap().values());
-        operations.map(|operation| operation["operationId"].as_str().unwrap())
+    /// The IDs of the operations of some paths.
+    pub(crate) fn operations(&self, is_wanted: impl Fn(&str) -> bool) -> BTreeSet<&str> {
+        let paths = self.description["paths"].as_object().unwrap().iter();
+        let paths = paths.filter(|(path, _)| is_wanted(path.as_str()));
+        let operations = paths.flat_map(|(_, methods)| methods.as_object().unwrap().values());
+        operations.map(|operation| operation["operationId"].as_str().unwrap()).collect()
     }
 
     /// The description of a request such as `GET /projects?limit=1`.
-    pub(super) fn operation(&self, request: &str) -> &Value {
+    pub(crate) fn operation(&self, request: &str) -> &Value {
         let (method, target) = request.split_once(' ').unwrap();
         let parts = || target.split('?').next().unwrap().split('/');
         let matches = |template: &str| {
@@ -59,7 +62,7 @@ impl DescribedApi {
     }
 
     /// Sends a request. An empty name is no login, and `PATCH` is for any revision.
-    pub(super) async fn send(&self, login: Login<'_>, request: &str, body: &Value) -> Reply {
+    pub(crate) async fn send(&self, login: Login<'_>, request: &str, body: &Value) -> Reply {
         self.send_if(login, request, body, request.starts_with("PATCH").then_some("*")).await
     }
 
@@ -95,7 +98,7 @@ impl DescribedApi {
         let described = &operation["requestBody"];
         assert!(!body.is_null() || described["required"] != true, "{request} needs a body");
         if !body.is_null() {
-            self.validate(request, described, body);
+            self.validate(request, &described["content"][JSON], body);
         }
         let parameters = operation["parameters"].as_array().unwrap().iter();
         let parameters: Vec<&Value> = parameters.map(|it| self.resolve(it)).collect();
@@ -121,14 +124,19 @@ impl DescribedApi {
         assert_eq!(reply.header("cache-control"), "private, no-store", "{request}");
         if described["content"].is_null() {
             assert!(reply.body.is_empty(), "{request}: {}", reply.text());
+        } else if let Some(content) = described["content"].get(JSON_LINES) {
+            assert_eq!(reply.header("content-type"), JSON_LINES, "{request}");
+            for line in reply.text().lines() {
+                self.validate(request, content, &serde_json::from_str::<Value>(line).unwrap());
+            }
         } else {
-            assert_eq!(reply.header("content-type"), "application/json", "{request}");
-            self.validate(request, described, &reply.json());
+            assert_eq!(reply.header("content-type"), JSON, "{request}");
+            self.validate(request, &described["content"][JSON], &reply.json());
         }
     }
 
-    fn validate(&self, request: &str, described: &Value, body: &Value) {
-        let schema = described["content"]["application/json"]["schema"]["$ref"].as_str().unwrap();
+    fn validate(&self, request: &str, content: &Value, body: &Value) {
+        let schema = content["schema"]["$ref"].as_str().unwrap();
         if let Err(error) = self.schemas.validate(body, self.indexes[schema]) {
             panic!("{request}: {error:#}\n{body}");
         }

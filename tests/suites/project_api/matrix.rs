@@ -147,5 +147,7 @@ async fn every_caller_may_do_what_the_table_says() {
     }
     let sent =
         TABLE.iter().map(|(request, ..)| api.operation(request)["operationId"].as_str().unwrap());
-    assert_eq!(sent.collect::<BTreeSet<_>>(), api.operations().collect(), "each needs a row");
+    // The suite `administration` has the others.
+    let described = api.operations(|path| !path.starts_with("/admin/"));
+    assert_eq!(sent.collect::<BTreeSet<_>>(), described, "each needs a row");
 }

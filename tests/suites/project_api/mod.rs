@@ -1,7 +1,7 @@
 //! The API and the commands that manage projects.
 
 mod commands;
-mod described;
+pub(crate) mod described;
 mod matrix;
 mod pages;
 mod requests;
