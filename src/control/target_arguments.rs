@@ -77,6 +77,7 @@ mod tests {
         assert!(!remote("zot retention plan app", false));
         assert!(!remote("zot retention confirm missing.yaml", true));
         assert!(!remote("zot retention confirm Cargo.lock", true));
+        assert!(!remote("zot retention confirm /dev/null", true));
         assert!(!remote("zot retention confirm /etc/zot/missing", true));
         assert!(!remote("zot retention confirm Cargo.toml --registry r.example", false));
         assert!(remote("zot retention confirm schemas.json --registry r.example", false));
