@@ -11,7 +11,7 @@ use zot_admin::{AdminOperation, CollectedRepository, CollectionStatus, PlannedCo
 use zot_process::table::align;
 use zot_timing::since_epoch;
 
-use super::target::TargetArguments;
+use super::target_arguments::TargetArguments;
 use crate::readable::{ago, count, date, duration, size};
 
 /// The commands on garbage.

@@ -7,7 +7,6 @@ use zot_admin::{
     AdminCall, AdminOperation, AdminResponses, AdminStream, Administration, start_operation,
 };
 use zot_contract::BoxError;
-
 use zot_oci::RepositoryName;
 use zot_runtime::schedule::ProcessRoles;
 
@@ -49,6 +48,10 @@ impl NodeAdministration {
         responses: AdminResponses,
     ) -> Result<(), BoxError> {
         use AdminOperation as O;
+        if call.operation.is_change() {
+            // Operations use the stores directly, so no gate holds them back.
+            self.node.first_quorum().expect_seen().await?;
+        }
         let responses = &responses;
         let user = call.user.as_deref();
         match call.operation {
@@ -70,7 +73,7 @@ impl NodeAdministration {
                 self.restore_tags(user, repository, removed_since_unix_ms, responses).await
             }
             O::ScanImage { image } => self.scan_image(&image, responses).await,
-            O::ListCopies => self.list_copies(responses).await,
+            O::ListCopies => self.list_copies(call.node.is_some(), responses).await,
             O::CopyImages { images } => self.copy_images(&images, responses).await,
             O::AcceptImages { images } => self.accept_images(&images, responses).await,
             O::ShowReplication => self.show_replication(responses).await,
