@@ -10,7 +10,7 @@ use zot_project_commands::ManagementCommand;
 use crate::{
     control::{
         self,
-        target::{is_remote, without_config},
+        target_arguments::{is_remote, without_config},
     },
     help,
     mirror_config::MirrorArguments,
@@ -85,6 +85,9 @@ pub(crate) enum ZotCommand {
     Rebuild {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
+        /// Show what would be done, and change nothing. The registry may be running.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Lower the format of the stores, so that the previous release can open them. Stop the registry
     /// first.
@@ -97,6 +100,9 @@ pub(crate) enum ZotCommand {
     Pair {
         /// The configuration file: JSON, YAML or TOML.
         config: PathBuf,
+        /// Show what would be done, and change nothing. The registry may be running.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Back up all images and users to a directory, incrementally. Works whether the registry is
     /// running or stopped.
@@ -141,7 +147,7 @@ pub(crate) enum ZotCommand {
     },
     /// Verify all stored content, and show which images are damaged. Works whether the registry is
     /// running or stopped.
-    Scrub(control::target::TargetArguments),
+    Scrub(control::target_arguments::TargetArguments),
     /// Show the status of the pull-through cache and scheduled sync, or sync images now.
     Sync {
         #[command(subcommand)]

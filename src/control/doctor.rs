@@ -18,7 +18,7 @@ use zot_process::{certificate_findings, output, table::align};
 use zot_project_commands::{ApiClient, ConnectionArguments};
 use zot_runtime::telemetry::chain;
 
-use super::{escaped, target::TargetArguments};
+use super::{escaped, target_arguments::TargetArguments};
 use crate::readable;
 
 /// How long the registry may take, so that the command ends within five seconds.

@@ -28,7 +28,7 @@ mod tests;
 
 pub use declare::{AdminPermission, AdminRoute, OperationTarget};
 pub use doctor::{HealthCheck, MissingReport, NodeResponse};
-pub use merge::ResultMerger;
+pub use merge::{ResultMerger, repository_of};
 pub use operations::{ADMIN_ROUTES, AdminOperation};
 pub use records::*;
 pub use responses::{

@@ -21,6 +21,10 @@ operations! {
         PlanCollection
         => PlannedContent, GET "/admin/gc/plan", Read, Stores;
 
+        /// Reports the last and the next scheduled run of garbage collection on each node.
+        ShowCollection
+        => CollectionStatus, GET "/admin/gc/status", Read, Owners;
+
         /// Applies the retention policies and collects garbage now.
         CollectGarbage
         => CollectedRepository, POST "/admin/gc/run", Delete, Stores;
@@ -65,7 +69,7 @@ operations! {
         }
         => RestoredTag, POST "/admin/tags/restore", Update, Repository(repository);
 
-        /// Restores deleted tags.
+        /// Restores deleted tags. It needs a repository, a time or both.
         RestoreTags {
             /// The repository; all of them without it.
             repository: Option<RepositoryName>,

@@ -7,7 +7,6 @@ use zot_admin::{
     AdminCall, AdminOperation, AdminResponses, AdminStream, Administration, start_operation,
 };
 use zot_contract::BoxError;
-
 use zot_oci::RepositoryName;
 use zot_runtime::schedule::ProcessRoles;
 
@@ -58,10 +57,15 @@ impl NodeAdministration {
         responses: AdminResponses,
     ) -> Result<(), BoxError> {
         use AdminOperation as O;
+        if call.operation.is_change() {
+            // Operations use the stores directly, so no gate holds them back.
+            self.node.first_quorum().expect_seen().await?;
+        }
         let responses = &responses;
         let user = call.user.as_deref();
         match call.operation {
             O::PlanCollection => self.plan_collection(responses).await,
+            O::ShowCollection => self.show_collection(call.node, responses).await,
             O::CollectGarbage => self.collect_garbage(responses).await,
             O::PlanRetention { repository } => self.plan_retention(repository, responses).await,
             O::ConfirmRetention { repository } => {
@@ -78,7 +82,7 @@ impl NodeAdministration {
                 self.restore_tags(user, repository, removed_since_unix_ms, responses).await
             }
             O::ScanImage { image } => self.scan_image(&image, responses).await,
-            O::ListCopies => self.list_copies(responses).await,
+            O::ListCopies => self.list_copies(call.node.is_some(), responses).await,
             O::CopyImages { images } => self.copy_images(&images, responses).await,
             O::AcceptImages { images } => self.accept_images(&images, responses).await,
             O::ShowReplication => self.show_replication(responses).await,

@@ -46,6 +46,11 @@ impl FirstQuorum {
         self.is_seen()
     }
 
+    /// Like [`Self::wait`], but returns the reason why the node must change nothing.
+    pub(crate) async fn expect_seen(&self) -> std::result::Result<(), &'static str> {
+        if self.wait().await { Ok(()) } else { Err(UNSEEN) }
+    }
+
     /// Wraps `registry`, unless no quorum is needed.
     pub(crate) fn around(&self, registry: Arc<dyn Registry>) -> Arc<dyn Registry> {
         if self.is_seen() {
@@ -55,8 +60,8 @@ impl FirstQuorum {
     }
 }
 
-/// A registry in which changes of images and projects wait for the first quorum. Pulls and logins do
-/// not.
+/// A registry in which changes of images and projects wait for the first quorum. So do other sites,
+/// which do not repeat a change that was acknowledged. Pulls and logins do not.
 #[derive(Debug)]
 struct QuorumRegistry {
     registry: Arc<dyn Registry>,
@@ -74,11 +79,12 @@ impl RegistryGate for QuorumRegistry {
         call: RegistryCall<'_>,
         work: Work<'w, T>,
     ) -> Work<'w, T> {
-        let is_change = call.method == RegistryMethod::WriteProjectRows
-            || matches!(
-                call.method.permission(),
-                CallPermission::Create | CallPermission::Push | CallPermission::Delete
-            );
+        let is_change =
+            matches!(call.method, RegistryMethod::WriteProjectRows | RegistryMethod::AnswerSite)
+                || matches!(
+                    call.method.permission(),
+                    CallPermission::Create | CallPermission::Push | CallPermission::Delete
+                );
         if !is_change || self.quorum.is_seen() {
             return work;
         }

@@ -7,6 +7,7 @@ use tokio::{sync::watch, time::Instant};
 use zot_ports::writers::ProcessAddress;
 
 use super::{
+    FAST_PERIOD,
     heartbeat::{Heartbeat, PublishedSettings, StoreRoutes},
     observer::WriterObserver,
     routes::{RouteDispute, RouteDisputes, find_disputes},
@@ -84,6 +85,10 @@ impl PeerDirectory {
         Arc::clone(&self.state.read().peers)
     }
 
+    pub(super) fn is_recent(&self) -> bool {
+        self.state.read().read_at.is_some_and(|at| at.elapsed() < FAST_PERIOD)
+    }
+
     pub(super) fn differences(&self) -> SettingDifferences {
         self.state.read().differences.clone()
     }
@@ -139,7 +144,10 @@ impl PeerDirectory {
                 continue;
             };
             if !is_known {
-                let meanwhile = if own.rules.contains_key(section) {
+                // A node without `gc` publishes no retention rules, and pauses nothing.
+                let is_respected = own.rules.contains_key(section)
+                    && state.peers.iter().all(|peer| peer.settings.rules.contains_key(section));
+                let meanwhile = if is_respected {
                     ". Until then, whatever one of them keeps is kept"
                 } else {
                     ""
