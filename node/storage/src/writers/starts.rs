@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use serde::{Deserialize, Serialize};
 use zot_macros::boxed;
 use zot_ports::{
-    metadata::{ConflictRetries, MetadataStore, RawValue},
+    metadata::{MetadataStore, RawValue, retry_for_value},
     writers::ProcessAddress,
 };
 use zot_timing::{now_unix_ms, rfc3339};
@@ -119,17 +119,15 @@ async fn add_to_row(
     own: &StoreStart,
     last: Option<&StoreStart>,
 ) -> Result<bool> {
-    let mut attempts = ConflictRetries::default();
-    loop {
+    retry_for_value(|| async {
         let (row, unchanged) = metadata.read_or_default(StartsTable::key()).await?;
         let mut known = KnownStarts::decode(&row);
         let is_foreign = known.add(own, last);
         let row = RawValue(serde_json::to_vec(&known).map_err(Error::metadata("encode"))?.into());
-        if metadata.apply([StartsTable::key().put_if(unchanged, &row)]).await? {
-            return Ok(is_foreign);
-        }
-        attempts.again().await?;
-    }
+        let is_written = metadata.apply([StartsTable::key().put_if(unchanged, &row)]).await?;
+        Ok(is_written.then_some(is_foreign))
+    })
+    .await
 }
 
 fn log_foreign(foreign: &StoreStart, own: &StoreStart) {
