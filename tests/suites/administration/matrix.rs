@@ -12,6 +12,7 @@ use crate::project_api::described::DescribedApi;
 /// `commands.rs`.
 pub(super) const TABLE: &[(&str, &str, &str)] = &[
     ("GET /admin/gc/plan", "", "read"),
+    ("GET /admin/gc/status", "", "read"),
     ("POST /admin/gc/run", "", "update delete"),
     ("GET /admin/retention/plan", "", "read"),
     ("POST /admin/retention/confirm", r#"{"repository": "app/a"}"#, "update delete"),
@@ -30,6 +31,8 @@ pub(super) const TABLE: &[(&str, &str, &str)] = &[
     ("GET /admin/replication/status", "", "read"),
     ("GET /admin/rules/check?repository=prod/app&reference=old", "", "read"),
     ("GET /admin/rules/refused", "", "read"),
+    ("GET /admin/doctor", "", "read"),
+    ("GET /admin/doctor/bundle", "", "read"),
     ("GET /admin/cluster/status", "", "read"),
     ("POST /admin/cluster/join", r#"{"address": "node.invalid:9090"}"#, "update"),
     ("POST /admin/cluster/drain", r#"{"node": "a"}"#, "update"),
