@@ -221,7 +221,9 @@ impl StorageNode {
     pub async fn refused(&self) -> OpenStoreError {
         let refusals = self.stores.iter().filter_map(|store| {
             let guard = store.writer_guard.as_ref()?;
-            Some(async move { OpenStoreError::new(store.place(), guard.refused().await) }.boxed())
+            Some(
+                async move { OpenStoreError::new(store.location(), guard.refused().await) }.boxed(),
+            )
         });
         let mut refusals: FuturesUnordered<_> = refusals.collect();
         let shared = self.stores.first().filter(|default| default.writer_guard.is_some());

@@ -178,7 +178,7 @@ impl SharedRules {
         match section {
             SharedSection::Retention => {
                 let (_, store) =
-                    config.storage.stores().find(|(_, it)| it.place() == self.place)?;
+                    config.storage.stores().find(|(_, it)| it.location() == self.place)?;
                 StoreRetention::of(config, store).as_ref().map(StoreRetention::to_json)
             }
             SharedSection::ImmutableTags => Some(section.content(config)),

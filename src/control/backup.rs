@@ -7,7 +7,8 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 use zot_admin::AdminEvent;
 use zot_node::admin::{
-    BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, back_up, list_backups, verify_backups,
+    BackupLocation, DamagedBackup, FinishedBackup, ListedBackup, back_up, list_backups,
+    verify_backups,
 };
 use zot_process::{output, table::align};
 
@@ -115,8 +116,8 @@ fn work<T>(
     watch(work, drop)?
 }
 
-pub(super) fn place(directory: &std::path::Path) -> anyhow::Result<BackupPlace> {
-    BackupPlace::new(directory).with_context(|| format!("find `{}`", directory.display()))
+pub(super) fn place(directory: &std::path::Path) -> anyhow::Result<BackupLocation> {
+    BackupLocation::new(directory).with_context(|| format!("find `{}`", directory.display()))
 }
 
 fn items<T: serde::Serialize>(results: Vec<T>) -> anyhow::Result<Vec<Value>> {

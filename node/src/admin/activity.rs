@@ -66,7 +66,7 @@ impl StorageNode {
                     Ok(probed) => chain(&probed.err()?).to_string(),
                     Err(_) => format!("no response within {} s", PROBED_WITHIN.as_secs()),
                 };
-                Some(format!("{}: {failure}", store.place()))
+                Some(format!("{}: {failure}", store.location()))
             });
         }
         join_all(probes).await.into_iter().flatten().collect()

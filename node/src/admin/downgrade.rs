@@ -14,7 +14,7 @@ pub async fn downgrade(config: &Config) -> Result<BTreeMap<String, Option<u32>>,
     let mut formats = BTreeMap::new();
     for (_, store) in config.storage.stores() {
         if store.database().is_some()
-            && let Entry::Vacant(entry) = formats.entry(store.place())
+            && let Entry::Vacant(entry) = formats.entry(store.location())
         {
             entry.insert(stores::downgrade(config, store).await?);
         }

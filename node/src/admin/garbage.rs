@@ -36,7 +36,7 @@ impl NodeAdministration {
             let Some(GarbageCollectionPlan { removals, has_more }) =
                 store.retention.collector.plan_collection(&rules, &|_| true).await?
             else {
-                let place = store.place();
+                let place = store.location();
                 responses
                     .remark(format!("an older release wrote {place}; garbage collection begins after it has scanned all content once"))
                     .await?;
@@ -44,7 +44,7 @@ impl NodeAdministration {
             };
             if has_more {
                 responses
-                    .remark(format!("{} has more garbage than this plan lists", store.place()))
+                    .remark(format!("{} has more garbage than this plan lists", store.location()))
                     .await?;
             }
             for removal in removals {
@@ -123,7 +123,7 @@ impl NodeAdministration {
             }
         }
         let RetentionResult { tags, held, disputed, .. } = outcome?;
-        let place = store.place();
+        let place = store.location();
         if held > 0 {
             responses
                 .remark(format!(
@@ -155,7 +155,7 @@ impl NodeAdministration {
             match &store.garbage {
                 Some(settings) => {
                     if !store.engine.layouts.has_all_rows() {
-                        let place = store.place();
+                        let place = store.location();
                         responses
                             .remark(format!("{place}: waits until the metadata is compared with the image layouts in the bucket"))
                             .await?;
@@ -166,7 +166,7 @@ impl NodeAdministration {
                     responses
                         .remark(format!(
                             "{} collects no garbage, because its `gc` is false",
-                            store.place()
+                            store.location()
                         ))
                         .await?
                 }
@@ -191,7 +191,7 @@ impl NodeAdministration {
             responses
                 .remark(format!(
                     "{}: `retention.dryRun` is set, so nothing is removed",
-                    store.place()
+                    store.location()
                 ))
                 .await?;
         }
@@ -201,7 +201,7 @@ impl NodeAdministration {
 
 /// Why nothing may be removed from a store at the moment, if that is so.
 async fn reason_to_keep(store: &OpenedStore) -> Result<Option<String>, BoxError> {
-    let place = store.place();
+    let place = store.location();
     if store.is_replaced() {
         return Ok(Some(format!(
             "another registry has taken over {place}: nothing is removed from there, because this one does not know what it stored"

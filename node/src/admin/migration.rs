@@ -41,10 +41,10 @@ pub async fn survey_distribution(
     };
     let sections: Vec<_> = config.storage.stores().map(|(_, store)| store).collect();
     for store in sections {
-        if !store.adopt_distribution || places.contains(&store.place()) {
+        if !store.adopt_distribution || places.contains(&store.location()) {
             continue;
         }
-        places.push(store.place());
+        places.push(store.location());
         let Some(tree) = stores::find_tree(store).await.map_err(ControlError::Failed)? else {
             continue;
         };

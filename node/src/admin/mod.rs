@@ -34,7 +34,7 @@ mod wire;
 pub use zot_adoption::ReleasedContent;
 
 pub use backup::{
-    BackupPlace, DamagedBackup, FinishedBackup, ListedBackup, RestoredRepository, back_up,
+    BackupLocation, DamagedBackup, FinishedBackup, ListedBackup, RestoredRepository, back_up,
     list_backups, registry_origin, verify_backups,
 };
 pub use client::{report_health, send_request};

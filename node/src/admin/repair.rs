@@ -24,7 +24,7 @@ pub async fn rebuild(
     let services = SharedStoreServices::open(config)?;
     let mut rebuilt = BTreeMap::new();
     for (_, store) in config.storage.stores() {
-        if let Entry::Vacant(entry) = rebuilt.entry(store.place()) {
+        if let Entry::Vacant(entry) = rebuilt.entry(store.location()) {
             entry.insert(stores::rebuild(config, store, &services, progress).await?);
         }
     }
@@ -38,7 +38,7 @@ pub async fn rebuild(
 pub async fn pair(config: &Config) -> Result<BTreeMap<String, bool>, OpenStoreError> {
     let mut paired = BTreeMap::new();
     for (_, store) in config.storage.stores().filter(|(_, store)| store.storage_driver.is_some()) {
-        if let Entry::Vacant(entry) = paired.entry(store.place()) {
+        if let Entry::Vacant(entry) = paired.entry(store.location()) {
             entry.insert(stores::pair(config, store).await?);
         }
     }
@@ -72,8 +72,8 @@ pub async fn preview_repair(
             StoreRepair::Pair if store.storage_driver.is_none() => continue,
             StoreRepair::Pair => stores::preview_pair(config, store).await,
         };
-        let preview = preview.map_err(|error| OpenStoreError::new(store.place(), error))?;
-        previews.insert(store.place(), preview);
+        let preview = preview.map_err(|error| OpenStoreError::new(store.location(), error))?;
+        previews.insert(store.location(), preview);
     }
     Ok(previews)
 }

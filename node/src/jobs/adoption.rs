@@ -49,7 +49,7 @@ impl StorageNode {
 
     /// Whether requests for a repository reach a store.
     pub(crate) fn routes_to(&self, store: &OpenedStore, name: &RepositoryName) -> bool {
-        self.store_of(name).place() == store.place()
+        self.store_of(name).location() == store.location()
     }
 
     /// Adopts Distribution's storage, if there is any. `doing` gets the progress as a step of the start.
@@ -66,9 +66,10 @@ impl StorageNode {
             doing(format!("adopting Distribution's storage, {} % done", done * 100 / all.max(1)));
         };
         for (store, adoption) in self.adoptions() {
-            expect_adoptable(config).map_err(|error| OpenStoreError::new(store.place(), error))?;
+            expect_adoptable(config)
+                .map_err(|error| OpenStoreError::new(store.location(), error))?;
             let awaits_upgrade = adoption.awaits_upgrade().await;
-            if awaits_upgrade.map_err(|error| OpenStoreError::new(store.place(), error))? {
+            if awaits_upgrade.map_err(|error| OpenStoreError::new(store.location(), error))? {
                 tracing::warn!(
                     place = adoption.location(),
                     "found Distribution's storage; its images are adopted once all nodes of the cluster run this release"
@@ -85,7 +86,7 @@ impl StorageNode {
                 report = adoption.adopt_at_start(cx) => report,
                 never = hold_bucket(store) => match never {},
             };
-            let report = report.map_err(|error| OpenStoreError::new(store.place(), error))?;
+            let report = report.map_err(|error| OpenStoreError::new(store.location(), error))?;
             report.iter().for_each(log);
         }
         Ok(())
@@ -103,7 +104,7 @@ pub(crate) async fn hold_bucket(store: &OpenedStore) -> Infallible {
 /// Whether requests for a repository reach a store, by the configuration.
 pub(crate) fn is_routed_to(config: &Config, store: &StoreConfig, name: &RepositoryName) -> bool {
     let routed = crate::gates::route_of(name).and_then(|it| config.storage.sub_paths.get(&it));
-    routed.unwrap_or(&config.storage.default).place() == store.place()
+    routed.unwrap_or(&config.storage.default).location() == store.location()
 }
 
 fn log(report: &MigrationReport) {

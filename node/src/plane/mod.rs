@@ -111,14 +111,14 @@ impl ClusteredNode {
         let dialer =
             tls.clone().map_or_else(NodeDialer::plain, NodeDialer::secured).proving(claims.clone());
         let noted =
-            noted_members::find(cluster, &starting.place().advertised, &dialer, &claims).await;
+            noted_members::find(cluster, &starting.endpoint().advertised, &dialer, &claims).await;
         let revoker = PlaneRevoker::new(dialer.clone(), claims.clone());
-        let caches = connect_caches(node, &starting.place().advertised, revoker);
+        let caches = connect_caches(node, &starting.endpoint().advertised, revoker);
         segment_peers::connect(node, &dialer, ownership, &claims);
         let transport = Arc::new(GrpcConsensusTransport::new(PeerTransport::new(dialer.clone())));
         let stores = node.used_stores(&process.config);
         let disk = StateDisk::new(state_directory(&process.config, cluster), node.blob_cache());
-        let options = options(&process.config, cluster, starting.place(), stores.clone());
+        let options = options(&process.config, cluster, starting.endpoint(), stores.clone());
         let seeds = options.seeds.iter().cloned().chain(noted).collect();
         let options = ConsensusOptions { before_writes: disk.before_writes(), seeds, ..options };
         starting.is_doing("waiting for disk space for the cluster state");

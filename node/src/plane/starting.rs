@@ -47,7 +47,7 @@ impl StartingPlane {
     }
 
     /// The place of the node.
-    pub(super) fn place(&self) -> &NodeEndpoint {
+    pub(super) fn endpoint(&self) -> &NodeEndpoint {
         &self.place
     }
 

@@ -21,7 +21,7 @@ const MISSES_MAX: usize = 3;
 pub(super) fn own_heartbeats(node: &StorageNode) -> StoreHeartbeats {
     let heartbeats = node.stores().iter().filter_map(|store| {
         let (process, sequence) = store.writer_guard.as_ref()?.last_heartbeat()?;
-        Some((store.place().to_owned(), StoreHeartbeat { process, sequence }))
+        Some((store.location().to_owned(), StoreHeartbeat { process, sequence }))
     });
     heartbeats.collect()
 }
@@ -92,10 +92,11 @@ async fn find_missing<'a>(
     heartbeats: &StoreHeartbeats,
 ) -> zot_storage::Result<Option<&'a str>> {
     for store in node.stores() {
-        if let (Some(guard), Some(heartbeat)) = (&store.writer_guard, heartbeats.get(store.place()))
+        if let (Some(guard), Some(heartbeat)) =
+            (&store.writer_guard, heartbeats.get(store.location()))
             && !guard.has_heartbeat(&heartbeat.process, heartbeat.sequence).await?
         {
-            return Ok(Some(store.place()));
+            return Ok(Some(store.location()));
         }
     }
     Ok(None)

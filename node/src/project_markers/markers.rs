@@ -57,8 +57,8 @@ impl ProjectMarkers {
             let own =
                 routes.iter().filter(|(_, it)| **it == number).map(|(route, _)| route.clone());
             let own = (number > 0).then(|| own.collect());
-            let markers = MarkedStore::new(store.place(), store.markers.clone(), own);
-            markers.list().await.map_err(|error| OpenStoreError::new(store.place(), error))?;
+            let markers = MarkedStore::new(store.location(), store.markers.clone(), own);
+            markers.list().await.map_err(|error| OpenStoreError::new(store.location(), error))?;
             marked.push(markers);
         }
         Ok(Some(Arc::new(Self::new(projects, marked, config.cluster.is_some()))))

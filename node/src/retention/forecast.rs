@@ -155,11 +155,11 @@ impl ForecastInProgress<'_> {
         let mut all_rules = Vec::new();
         for store in self.node.stores() {
             let Some(settings) = &store.garbage else { continue };
-            all_rules.push((store.place(), settings.rules(self.node.projects()).await?));
+            all_rules.push((store.location(), settings.rules(self.node.projects()).await?));
         }
         for name in self.node.repositories().await? {
             let store = self.node.store_of(&name);
-            let Some((_, rules)) = all_rules.iter().find(|(place, _)| *place == store.place())
+            let Some((_, rules)) = all_rules.iter().find(|(place, _)| *place == store.location())
             else {
                 continue;
             };

@@ -294,7 +294,7 @@ impl Job for CollectGarbage {
             retained.as_ref().ok().map(|retained| (retained.tags, retained.collected)),
         );
         let RetentionResult { tags, held, collected, .. } = retained?;
-        metrics::held(store.place(), held);
+        metrics::held(store.location(), held);
         *settings.last.lock() = Some(begun);
         let GarbageCollectionResult { manifests, blobs, bytes } = collected;
         if tags + manifests + blobs == 0 {

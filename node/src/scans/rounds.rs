@@ -221,7 +221,7 @@ impl<'n> ScanRounds<'n> {
             return;
         }
         let store = self.node.store_of(name);
-        let known = self.known.entry(store.place()).or_default();
+        let known = self.known.entry(store.location()).or_default();
         let candidates = is_listed.then(|| pushed.unwrap_or_default());
         let images = match find_unscanned(&store.engine, name, candidates, database, known).await {
             Ok(images) => images,
@@ -263,7 +263,7 @@ impl<'n> ScanRounds<'n> {
             self.listed.remove(name);
             // The others of this repository would probably fail too.
             let forgotten = self.waiting.forget(name);
-            let known = self.known.entry(store.place()).or_default();
+            let known = self.known.entry(store.location()).or_default();
             for image in forgotten.into_iter().chain([(*digest, *pushed_unix_ms)]) {
                 known.remove(&image);
             }

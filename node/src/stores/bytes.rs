@@ -19,5 +19,5 @@ pub(crate) async fn open_bytes(store: &StoreConfig) -> Result<Arc<dyn BlobStore>
             .map(|blobs| Arc::new(blobs) as Arc<dyn BlobStore>)
             .map_err(Into::into)
     };
-    opened.map_err(|error| OpenStoreError::new(store.place(), error))
+    opened.map_err(|error| OpenStoreError::new(store.location(), error))
 }

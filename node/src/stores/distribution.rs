@@ -57,7 +57,7 @@ async fn find(
                 Err(error @ zot_storage::Error::Remote { .. })
                     if !has_begun && store.distribution_root.is_none() =>
                 {
-                    let (place, error) = (tree.place(), chain(&error));
+                    let (place, error) = (tree.location(), chain(&error));
                     tracing::warn!(place, %error, "could not look for Distribution's storage, so none is adopted; if there is none, set `adoptDistribution` to false");
                 }
                 Err(error) => return Err(error.into()),

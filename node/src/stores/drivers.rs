@@ -35,6 +35,6 @@ pub(super) fn database_driver(store: &StoreConfig) -> Option<Box<dyn DatabaseDri
     Some(match store.database()? {
         CacheDriver::DynamoDb(tables) => Box::new(DynamoDriver::new(tables)),
         CacheDriver::PostgreSql(database) => Box::new(PostgresDriver::new(database)),
-        CacheDriver::Redis(redis) => Box::new(RedisDriver::new(redis, store.place())),
+        CacheDriver::Redis(redis) => Box::new(RedisDriver::new(redis, store.location())),
     })
 }

@@ -21,7 +21,7 @@ pub(super) async fn open(
 ) -> Result<OpenedStore, BoxError> {
     let local = LocalEngine::open_without_import(&options(store), progress).await?;
     Scrubber::check_after_crash(&local).await?;
-    let place = store.place();
+    let place = store.location();
     adopted(&place, local.adopted);
     let (engine, retention) = configured(local.engine.clone(), config, store)?;
     Ok(OpenedStore {

@@ -55,7 +55,7 @@ impl MarkerStore {
             Self::Bucket(bucket) => bucket.set_note(note, ANY_PROJECT.into()).await?,
         }
         tracing::info!(
-            marker = self.place(),
+            marker = self.location(),
             "noted that the store has projects: it will not start without them"
         );
         Ok(())
@@ -116,7 +116,7 @@ impl MarkerStore {
             return Ok(None);
         }
         if stored == StoredProjects::Never && self.has_had_projects().await? {
-            return Ok(Some(UnenforcedProjects::Lost(self.place())));
+            return Ok(Some(UnenforcedProjects::Lost(self.location())));
         }
         // The metadata may be older than the markers.
         let is_off =
@@ -124,7 +124,7 @@ impl MarkerStore {
         Ok(is_off.then_some(UnenforcedProjects::Off))
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         let object = BucketNote::Projects.object();
         match self {
             Self::Disk { root, .. } => root.join(object).display().to_string(),

@@ -104,7 +104,7 @@ pub(crate) async fn open(
         let opened = match &store.storage_driver {
             None => local::open(config, store, progress).await,
             Some(_) => {
-                open_patiently(&store.place(), || {
+                open_patiently(&store.location(), || {
                     remote::open(config, store, services, ownership, user, progress)
                 })
                 .await
@@ -112,7 +112,7 @@ pub(crate) async fn open(
         };
         match opened {
             Ok(opened) => return Ok(opened),
-            Err(error) => handover.wait(store.place(), error).await?,
+            Err(error) => handover.wait(store.location(), error).await?,
         }
     }
 }
@@ -122,7 +122,7 @@ pub(crate) async fn open(
 pub(crate) async fn import_changed_layouts(stores: &[OpenedStore]) -> Result<(), OpenStoreError> {
     for store in stores {
         let imported = store.engine.layouts.import_changed().await;
-        imported.map_err(|error| OpenStoreError::new(store.place(), error))?;
+        imported.map_err(|error| OpenStoreError::new(store.location(), error))?;
     }
     Ok(())
 }
@@ -168,7 +168,7 @@ pub(crate) async fn rebuild(
         None => local::rebuild(store, &RebuildStep::ReadLayouts.of(progress)).await,
         Some(_) => remote::rebuild(config, store, services, progress).await,
     };
-    rebuilt.map_err(|source| OpenStoreError::new(store.place(), source))
+    rebuilt.map_err(|source| OpenStoreError::new(store.location(), source))
 }
 
 /// Says that the bucket and the metadata of a store belong together from now on. Returns whether
@@ -177,7 +177,7 @@ pub(crate) async fn pair(config: &Config, store: &StoreConfig) -> Result<bool, O
     remote::pair(config, store)
         .boxed()
         .await
-        .map_err(|source| OpenStoreError::new(store.place(), source))
+        .map_err(|source| OpenStoreError::new(store.location(), source))
 }
 
 /// Gives a store in a database the oldest format that its content allows, and returns that.
@@ -188,5 +188,5 @@ pub(crate) async fn downgrade(
     remote::downgrade(config, store)
         .boxed()
         .await
-        .map_err(|source| OpenStoreError::new(store.place(), source))
+        .map_err(|source| OpenStoreError::new(store.location(), source))
 }

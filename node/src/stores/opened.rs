@@ -51,7 +51,7 @@ pub(crate) struct OpenedStore {
 impl OpenedStore {
     /// Whether this is the store of a configuration section.
     pub(crate) fn is_of(&self, store: &StoreConfig) -> bool {
-        self.place == store.place()
+        self.place == store.location()
     }
 
     /// Whether another process has taken over the bucket, so that nothing may be removed: the
@@ -71,7 +71,7 @@ impl OpenedStore {
     }
 
     /// The place of the store, for people.
-    pub(crate) fn place(&self) -> &str {
+    pub(crate) fn location(&self) -> &str {
         &self.place
     }
 }

@@ -54,7 +54,7 @@ pub(super) async fn open(
     let sessions = sessions(config, store, services, disk.as_ref())?;
     let remote: Arc<dyn BlobStore> = bucket.clone();
     let blobs = match &services.cache {
-        Some(cache) => Arc::new(CachedBlobs::new(remote, cache.clone(), store.place())),
+        Some(cache) => Arc::new(CachedBlobs::new(remote, cache.clone(), store.location())),
         None => remote,
     };
     let owned = ownership.cloned();
@@ -93,7 +93,7 @@ pub(super) async fn open(
         writers::leave_on_error(writer_guard.as_deref(), shared.open(progress).await).await?;
     let engine = engine.with_writer_guard(writer_guard.clone()).with_metadata_cache(cache);
     writers::allow_rescue(&engine, &*bucket, writer_guard.as_ref());
-    let place = store.place();
+    let place = store.location();
     adopted(&place, found);
     // A member of a cluster that does not know the uploads of the others cannot tell their bytes
     // from orphans.
@@ -235,7 +235,7 @@ fn sessions(
 ) -> Result<Arc<dyn UploadSessionStore>, BoxError> {
     let expiry = config.storage.all.upload_expiry;
     if let Some(redis) = &services.redis {
-        return Ok(Arc::new(RedisSessions::new(redis.clone(), expiry).of_store(store.place())));
+        return Ok(Arc::new(RedisSessions::new(redis.clone(), expiry).of_store(store.location())));
     }
     // Also without a cluster: several processes may serve this store behind a load balancer, as
     // with zot.

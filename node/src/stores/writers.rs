@@ -40,10 +40,10 @@ pub(super) async fn start_guard(
         return Ok(None);
     }
     // All nodes have the default store, so that is where they compare their routes.
-    let is_default = store.place() == config.storage.default.place();
+    let is_default = store.location() == config.storage.default.location();
     let routes = (is_default && user == StoreUser::Server).then(|| routes(config));
     let stores = HeartbeatStores { bucket: bucket.clone(), metadata: Some(metadata.clone()) };
-    let guard = WriterGuard::start(store.place(), stores, routes).await?;
+    let guard = WriterGuard::start(store.location(), stores, routes).await?;
     // The only process records its start before it changes anything. That is no reason not to start,
     // and a server tries again later.
     if guard.state() == GuardState::SoleWriter && guard.last_heartbeat().is_some() {
@@ -68,7 +68,7 @@ pub(super) async fn share_rules(
     user: StoreUser,
     guard: Option<Arc<WriterGuard>>,
 ) -> Option<Arc<SharedRules>> {
-    Some(SharedRules::start(guard?, store.place(), user == StoreUser::Server, config).await)
+    Some(SharedRules::start(guard?, store.location(), user == StoreUser::Server, config).await)
 }
 
 /// Lets an engine with a guard write its last pushes to the bucket if the database loses its tables.
@@ -95,9 +95,9 @@ pub(super) async fn leave_on_error<T, E>(
 
 /// Returns the routes that lead to another store than the default one.
 fn routes(config: &Config) -> StoreRoutes {
-    let default = config.storage.default.place();
+    let default = config.storage.default.location();
     let places =
-        config.storage.sub_paths.iter().map(|(route, store)| (route.clone(), store.place()));
+        config.storage.sub_paths.iter().map(|(route, store)| (route.clone(), store.location()));
     places.filter(|(_, place)| *place != default).collect()
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn exclusively<T>(
         None => None,
     };
     let stores = HeartbeatStores { bucket: bucket.clone(), metadata };
-    let access = ExclusiveAccess::take(&store.place(), stores).await?;
+    let access = ExclusiveAccess::take(&store.location(), stores).await?;
     let done = work.await;
     access.release().await;
     done

@@ -14,7 +14,7 @@ use std::{
 
 use zot_oci::{Digest, DigestAlgorithm, ManifestReference};
 use zot_ports::metadata::{
-    CommitHook, CommitOutcome, MetadataStore, RowChange, RowKey, Stored, Transaction,
+    CommitHook, CommitOutcome, MetadataStore, RowChange, RowKey, TableRow, Transaction,
 };
 use zot_timing::unix_ms;
 
@@ -84,7 +84,7 @@ pub(crate) fn has_blake3(key: &RowKey) -> bool {
 
 /// Returns the schema's row with a newer version, and the changes that write it over `row`.
 pub fn upgrade(
-    row: &Stored<SchemaTable>,
+    row: &TableRow<SchemaTable>,
     schema: SchemaRow,
     version: u32,
 ) -> (SchemaRow, Vec<RowChange>) {

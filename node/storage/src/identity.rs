@@ -75,7 +75,7 @@ pub enum StoreMisfit {
     #[error(
         "names a bucket that belongs to a different store than `cacheDriver`: the address of one of the two services may be wrong. If not, {REMEDY}"
     )]
-    Strangers,
+    DifferentStores,
     /// The bucket has no images, and the metadata lists some.
     #[error("names a bucket without the images that the metadata lists, such as `{0}`: {REMEDY}")]
     NoImages(RepositoryName),
@@ -99,7 +99,7 @@ impl StoreMisfit {
     pub fn setting(&self) -> &str {
         match self {
             Self::Setting { setting, .. } => setting,
-            Self::Strangers | Self::NoImages(_) => "storageDriver",
+            Self::DifferentStores | Self::NoImages(_) => "storageDriver",
         }
     }
 
@@ -151,7 +151,7 @@ impl StoreIdentity {
         }
         match (own.or(in_bucket), in_metadata) {
             (Some(bucket), Some(metadata)) if bucket.id != metadata.id => {
-                Err(StoreMisfit::Strangers)
+                Err(StoreMisfit::DifferentStores)
             }
             _ => Ok(own.or(in_metadata).map(|known| known.id.clone())),
         }

@@ -36,11 +36,11 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// The outcomes of the operations of a store.
 #[derive(Debug, Clone)]
-pub(crate) struct Operations {
+pub(crate) struct OperationRecords {
     pub(crate) content: ContentStore,
 }
 
-impl Operations {
+impl OperationRecords {
     /// The row that completes the operation of a call. It belongs into the last transaction of the
     /// change.
     pub(crate) fn ending(&self, cx: &CallContext) -> Option<RowChange> {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use zot_ports::metadata::{Key, MetadataStore, RowCondition, Writable};
+use zot_ports::metadata::{MetadataStore, RowCondition, TableKey, Writable};
 
 use crate::Result;
 
@@ -26,7 +26,7 @@ impl RowLease {
     pub async fn acquire<T: Writable>(
         self,
         metadata: &dyn MetadataStore,
-        key: Key<T>,
+        key: TableKey<T>,
         holder: &T::Value,
         is_done: fn(&T::Value) -> Result<bool>,
     ) -> Result<bool> {

@@ -56,7 +56,7 @@ const SIGNS: [(&str, &[&str], &str); 24] = [
     ("RowKey::Progress", UNTYPED_ROWS, "table!"),
     ("RowRange::Progress", UNTYPED_ROWS, "table!"),
     ("RowKey::Tag(", UNTYPED_ROWS, "TagTable"),
-    (" Key::new(", &[TABLES, PORTS, "node/storage/src/changes/tags.rs"], "table!"),
+    (" TableKey::new(", &[TABLES, PORTS, "node/storage/src/changes/tags.rs"], "table!"),
     ("\"kB\", ", READABLE, "readable::precise_size"),
     ("\"KB\", \"MB\"", READABLE, "readable::size"),
     ("\"%Y-%m-%d", READABLE, "readable::date"),

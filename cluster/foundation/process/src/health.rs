@@ -79,7 +79,7 @@ pub(crate) fn note_config(config: &Config, warnings: &[ConfigWarning]) {
     }
     let mut stores: Vec<StoreReport> = Vec::new();
     for (_, store) in config.storage.stores() {
-        let place = store.place();
+        let place = store.location();
         if has_stores && stores.iter().all(|known| known.place != place) {
             let bucket_service = store.storage_driver.as_ref().and_then(StorageDriver::address);
             stores.push(StoreReport { place, bucket_service, ..StoreReport::default() });

@@ -198,7 +198,7 @@ fn taken_up(old: &Config, new: &Config) -> Config {
 /// meant for other content, and wait for the restart too.
 fn storage_taken_up(old: &StorageConfig, new: &StorageConfig) -> StorageConfig {
     let take_up = |store: &mut StoreConfig, new: &StoreConfig| {
-        if store.place() == new.place() {
+        if store.location() == new.location() {
             // Without `gc`, the new policies are meant to have no effect.
             if new.gc || !store.gc {
                 store.retention = new.retention.clone();

@@ -8,7 +8,7 @@ use zot_backup::{
 use zot_contract::BoxError;
 use zot_macros::boxed;
 
-use super::BackupPlace;
+use super::BackupLocation;
 
 /// A backup in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub struct DamagedBackup {
 /// Lists the backups at a place, the oldest first, and remarks on those that cannot be read.
 #[boxed]
 pub async fn list_backups(
-    place: &BackupPlace,
+    place: &BackupLocation,
     take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<Vec<ListedBackup>, BoxError> {
     let found = find_backups(place.open().await?.as_ref()).await?;
@@ -69,7 +69,7 @@ fn listed((name, record): (BackupName, BackupRecord)) -> ListedBackup {
 /// the next backup copies them again.
 #[boxed]
 pub async fn verify_backups(
-    place: &BackupPlace,
+    place: &BackupLocation,
     backup: Option<&str>,
     removes: bool,
     take: &mut (dyn FnMut(AdminEvent) + Send),

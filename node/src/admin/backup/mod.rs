@@ -36,7 +36,7 @@ use spool::ContentSpool;
 
 pub use inspect::{DamagedBackup, ListedBackup, list_backups, verify_backups};
 pub use origin::registry_origin;
-pub use place::BackupPlace;
+pub use place::BackupLocation;
 pub use restore::RestoredRepository;
 
 /// The result of a backup.
@@ -63,7 +63,7 @@ pub struct FinishedBackup {
 /// Copies everything to `place`, and removes this registry's backups there but the last `keep`.
 pub async fn back_up(
     config: &Config,
-    place: &BackupPlace,
+    place: &BackupLocation,
     keep: Option<NonZeroUsize>,
     take: &mut (dyn FnMut(AdminEvent) + Send),
 ) -> Result<FinishedBackup, ControlError> {
@@ -117,13 +117,13 @@ async fn copy(
 ) -> Result<FinishedBackup, BoxError> {
     let mut blobs: BTreeMap<String, Arc<dyn BlobStore>> = BTreeMap::new();
     for (_, store) in config.storage.stores() {
-        if let Entry::Vacant(entry) = blobs.entry(store.place()) {
+        if let Entry::Vacant(entry) = blobs.entry(store.location()) {
             entry.insert(stores::open_bytes(store).await?);
         }
     }
     let default = stores::open_bytes(&config.storage.default).await?;
     let blobs_of = |name: &RepositoryName| {
-        Arc::clone(blobs.get(&store_of(config, name).place()).unwrap_or(&default))
+        Arc::clone(blobs.get(&store_of(config, name).location()).unwrap_or(&default))
     };
     let missing = writer.check_room(spool.parts()?).await?;
     let progress = |done: usize, all: usize| {

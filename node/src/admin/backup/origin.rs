@@ -51,7 +51,7 @@ pub async fn registry_origin(config: &Config) -> Result<RegistryOrigin, BoxError
     }
     let mut origin = Digest::sha256(facts.join("\n").as_bytes()).hex();
     origin.truncate(ORIGIN_DIGITS);
-    let places: Vec<_> = config.storage.stores().map(|(_, store)| store.place()).collect();
+    let places: Vec<_> = config.storage.stores().map(|(_, store)| store.location()).collect();
     Ok(RegistryOrigin { source: places.join(", "), origin })
 }
 

@@ -23,9 +23,9 @@ use crate::stores::bucket_driver;
 /// The place of backups: a directory, or a JSON file that names a bucket as `storage.storageDriver`
 /// does.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BackupPlace(PathBuf);
+pub struct BackupLocation(PathBuf);
 
-impl BackupPlace {
+impl BackupLocation {
     /// The place that an argument of a command names. Other processes find it too.
     pub fn new(path: &Path) -> std::io::Result<Self> {
         std::path::absolute(path).map(Self)
@@ -68,7 +68,7 @@ impl BackupPlace {
         if has_backups(&*files).await? {
             Ok(files)
         } else {
-            Err(format!("{} has no backups", bucket.place()).into())
+            Err(format!("{} has no backups", bucket.location()).into())
         }
     }
 
@@ -112,7 +112,7 @@ fn check_buckets(
     bucket: &StorageDriver,
     service: &[String],
 ) -> Result<(), BoxError> {
-    let place = bucket.place();
+    let place = bucket.location();
     for (path, store) in config.storage.stores() {
         let Some(root) = store.storage_driver.as_ref().map(repository_root) else { continue };
         let below = place.strip_prefix(&format!("{root}/"));
@@ -132,5 +132,5 @@ fn repository_root(driver: &StorageDriver) -> String {
         StorageDriver::S3(config) => config.root_directory.trim_matches('/'),
         _ => "",
     };
-    format!("{}/{repeated}", driver.place()).trim_end_matches('/').to_owned()
+    format!("{}/{repeated}", driver.location()).trim_end_matches('/').to_owned()
 }

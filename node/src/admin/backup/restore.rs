@@ -18,7 +18,7 @@ use zot_projects::{
 use zot_storage::format::FORMAT;
 
 use super::{
-    BackupPlace,
+    BackupLocation,
     choice::{ChosenBackup, choose},
 };
 use crate::admin::execute::NodeAdministration;
@@ -57,7 +57,7 @@ impl NodeAdministration {
         request: &RestoreRequest,
         answers: &AdminResponses,
     ) -> Result<(), BoxError> {
-        let place = BackupPlace::new(&request.directory)?;
+        let place = BackupLocation::new(&request.directory)?;
         let files = place.open().await.map_err(|error| self.unreadable(error))?;
         let ChosenBackup { name, record: backup, remarks } =
             choose(request, &find_backups(files.as_ref()).await?)?;

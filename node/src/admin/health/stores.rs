@@ -49,7 +49,7 @@ pub(super) fn describe(
         report.findings.extend(Finding::of_backup(default.last_backup_unix_ms, report.unix_ms));
     }
     for (store, reading) in node.stores().iter().zip(readings) {
-        let place = store.place();
+        let place = store.location();
         let findings = &mut report.findings;
         match reading {
             Ok(reading) => findings.extend(reading.foreign_start.map(|it| foreign(place, &it))),

@@ -12,8 +12,9 @@ const NAMED_MAX: usize = 5;
 impl RoutedRegistry {
     /// Logs a warning for each route that hides repositories.
     pub(crate) async fn warn_of_hidden(&self, config: &Config) {
-        let default = config.storage.default.place();
-        for (route, _) in config.storage.sub_paths.iter().filter(|(_, it)| it.place() != default) {
+        let default = config.storage.default.location();
+        for (route, _) in config.storage.sub_paths.iter().filter(|(_, it)| it.location() != default)
+        {
             let prefix = format!("{}/", route.trim_start_matches('/'));
             let request = PageRequest::after(prefix.as_str(), NAMED_MAX);
             // A store that fails reports that with the first request of a client.

@@ -253,7 +253,7 @@ impl BackupFiles for BucketBackups {
         Ok(None)
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         self.place.clone()
     }
 

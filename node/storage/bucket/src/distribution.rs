@@ -107,7 +107,7 @@ impl BucketTree {
 
 #[boxed]
 impl DistributionTree for BucketTree {
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         format!("{} in the bucket", self.key("docker/registry/v2"))
     }
 

@@ -250,7 +250,7 @@ impl BackupFiles for BackupDirectory {
         .await
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         self.root.display().to_string()
     }
 

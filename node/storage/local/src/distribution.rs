@@ -226,7 +226,7 @@ fn walk(directory: &Path, prefix: &str, start: &str) -> Result<Vec<TreeFile>> {
 
 #[boxed]
 impl DistributionTree for DistributionDirectory {
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         self.root.join("docker/registry/v2").display().to_string()
     }
 

@@ -19,7 +19,7 @@ use std::{
 
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
-use zot_ports::{Result, metadata::Stored};
+use zot_ports::{Result, metadata::TableRow};
 use zot_runtime::telemetry::AUDITED;
 use zot_storage::{
     CacheSize, ContentStore, Cooldowns, Engine, ImageLayouts, ImmutableTags, PullLog,
@@ -184,7 +184,7 @@ impl CacheEviction {
         let pulls = self.pulls.pulls(name).await?;
         let mut tags = Vec::new();
         let mut rows = self.content.metadata.rows(TagTable::in_repository(name), PAGE);
-        while let Some(((_, tag), Stored { value: tagged, .. })) = rows.next().await? {
+        while let Some(((_, tag), TableRow { value: tagged, .. })) = rows.next().await? {
             let digest = tagged.target()?;
             let (all, blobs) = reached(&manifests, digest);
             let pulled =

@@ -66,7 +66,7 @@ pub trait BackupFiles: Debug + Send + Sync {
     async fn room(&self) -> Result<Option<u64>>;
 
     /// The directory or bucket, for people.
-    fn place(&self) -> String;
+    fn location(&self) -> String;
 
     /// A local directory with room for temporary files.
     fn scratch(&self) -> PathBuf;

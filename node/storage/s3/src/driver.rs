@@ -34,7 +34,7 @@ impl BucketDriver for S3Driver {
 
     async fn open_backups(&self, access: BackupAccess) -> Result<Arc<dyn BackupFiles>> {
         let bucket = open_s3_bucket(&self.0, BucketLimits::default()).await.map_err(Into::into);
-        BucketBackups::open(bucket, &self.0.root_directory, self.0.place(), access).await
+        BucketBackups::open(bucket, &self.0.root_directory, self.0.location(), access).await
     }
 }
 

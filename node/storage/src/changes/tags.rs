@@ -13,7 +13,8 @@ use zot_contract::{CallContext, RegistryError, TagProtection, TagPush, TagRule};
 use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
 use zot_ports::metadata::{
-    CommitOutcome, Key, RowChange, RowCondition, RowKey, Stored, Table, Transaction, Writable,
+    CommitOutcome, RowChange, RowCondition, RowKey, Table, TableKey, TableRow, Transaction,
+    Writable,
 };
 
 use super::{
@@ -45,8 +46,8 @@ impl Table for WritableTagTable {
 
 impl Writable for WritableTagTable {}
 
-fn writable_key(repository: &RepositoryName, tag: &Tag) -> Key<WritableTagTable> {
-    Key::new(TagTable::key(repository, tag).raw)
+fn writable_key(repository: &RepositoryName, tag: &Tag) -> TableKey<WritableTagTable> {
+    TableKey::new(TagTable::key(repository, tag).raw)
 }
 
 /// Returns the row of a tag for a store that is being filled, which has no rules, sinks or sites yet.
@@ -90,7 +91,7 @@ pub struct TagTarget<'a> {
 /// A tag that the rules allow to point to a manifest.
 pub(crate) struct CheckedTag {
     pub(crate) push: TagPush,
-    pub(crate) current: Option<Stored<TagTable>>,
+    pub(crate) current: Option<TableRow<TagTable>>,
     /// Whether a rule keeps it from moving. If it exists, it points to the manifest already, or is a
     /// signature.
     pub(crate) is_fixed: bool,
@@ -134,7 +135,7 @@ impl<'a> TagPlanner<'a> {
     pub async fn set(
         &mut self,
         tag: &Tag,
-        current: Option<Stored<TagTable>>,
+        current: Option<TableRow<TagTable>>,
         target: &TagTarget<'_>,
     ) -> Result<Vec<RowChange>> {
         let checked = self
@@ -186,7 +187,7 @@ impl<'a> TagPlanner<'a> {
     /// Fails if one of the tags is immutable and would point to another manifest.
     pub(crate) async fn check(
         &mut self,
-        tags: Vec<(TagPush, Option<Stored<TagTable>>)>,
+        tags: Vec<(TagPush, Option<TableRow<TagTable>>)>,
         digest: &Digest,
         manifest: Option<&Manifest>,
     ) -> Result<Vec<CheckedTag>> {
@@ -291,7 +292,7 @@ impl<'a> TagPlanner<'a> {
 
     /// Returns all rows that delete a tag and leave its manifest.
     #[boxed]
-    pub async fn untag(&mut self, tag: &Tag, row: Stored<TagTable>) -> Result<Vec<RowChange>> {
+    pub async fn untag(&mut self, tag: &Tag, row: TableRow<TagTable>) -> Result<Vec<RowChange>> {
         let digest = row.target()?;
         let mut rows = self.delete(tag, row).await?;
         rows.push(projection_mark(self.repository, &digest));
@@ -304,7 +305,7 @@ impl<'a> TagPlanner<'a> {
     pub(crate) async fn delete(
         &mut self,
         tag: &Tag,
-        row: Stored<TagTable>,
+        row: TableRow<TagTable>,
     ) -> Result<Vec<RowChange>> {
         if !self.are_rules_fresh {
             self.refresh_rules(true).await?;

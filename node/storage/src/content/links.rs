@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use tokio::{sync::RwLockReadGuard, time::timeout};
 use zot_oci::{Digest, RepositoryName};
-use zot_ports::metadata::{Key, RowChange, RowCondition, Writable, retry_for_value};
+use zot_ports::metadata::{RowChange, RowCondition, TableKey, Writable, retry_for_value};
 use zot_runtime::telemetry::chain;
 
 use super::ContentStore;
@@ -87,7 +87,7 @@ impl ContentStore {
 
     async fn renewed<T: Writable>(
         &self,
-        key: Key<T>,
+        key: TableKey<T>,
         touched: fn(&T::Value) -> u64,
         renew: fn(&T::Value, u64) -> T::Value,
     ) -> Result<Option<T::Value>> {

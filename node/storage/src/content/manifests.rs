@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zot_contract::{PAST_TAGS_MAX, RegistryError};
 use zot_macros::boxed;
 use zot_oci::{Digest, Manifest, ManifestReference, RepositoryName, Tag};
-use zot_ports::{blobs::read_to_bytes, metadata::Stored};
+use zot_ports::{blobs::read_to_bytes, metadata::TableRow};
 
 use super::ContentStore;
 use crate::{
@@ -124,7 +124,7 @@ impl ContentStore {
         &self,
         repository: &RepositoryName,
         tag: &Tag,
-    ) -> Result<Vec<Stored<TagHistoryTable>>> {
+    ) -> Result<Vec<TableRow<TagHistoryTable>>> {
         let mut history = Vec::new();
         let mut rows = self
             .metadata

@@ -16,7 +16,7 @@ use crate::{
     changes::ChangeOrigin,
     content::{ContentStore, unlink},
     image_layouts::ImageLayouts,
-    operations::{Operations, unended},
+    operations::{OperationRecords, unended},
     quota::{CacheSize, Quotas},
     tables::{
         BlobTable, HolderTable, LinkTable,
@@ -31,7 +31,7 @@ pub(crate) struct BlobWriter {
     pub(crate) layouts: Arc<ImageLayouts>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) cache_size: Arc<CacheSize>,
-    pub(crate) operations: Operations,
+    pub(crate) operations: OperationRecords,
 }
 
 impl BlobWriter {

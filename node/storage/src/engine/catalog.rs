@@ -6,7 +6,7 @@ use zot_contract::{
 };
 use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, RepositoryName, Tag};
-use zot_ports::metadata::{Range, Table};
+use zot_ports::metadata::{Table, TableRange};
 
 use super::Engine;
 use crate::tables::{ReferrerTable, RepositoryTable, TagTable, rows::ReferrerRow};
@@ -80,7 +80,7 @@ impl Engine {
     /// Reads one row more than the result page holds, to see whether there is another page.
     pub(super) async fn list_page<T: Table, E>(
         &self,
-        range: Range<T>,
+        range: TableRange<T>,
         page: &PageRequest,
         entry: fn(T::Id) -> E,
     ) -> crate::Result<ListPage<E>> {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     client_deletions::ClientDeletions, cooldowns::Cooldowns, in_use::InUseRecord,
-    operations::Operations, untagged_copies::UntaggedCopies,
+    operations::OperationRecords, untagged_copies::UntaggedCopies,
 };
 
 impl Engine {
@@ -106,7 +106,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn operations(&self) -> Operations {
-        Operations { content: self.content.clone() }
+    pub(super) fn operations(&self) -> OperationRecords {
+        OperationRecords { content: self.content.clone() }
     }
 }

@@ -7,7 +7,7 @@ use uuid::Builder;
 use zot_contract::{CallContext, DeliveryOutcome, WEBHOOK_DELIVERIES_MAX, WebhookDelivery};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
-use zot_ports::metadata::{Key, retry_for_value};
+use zot_ports::metadata::{TableKey, retry_for_value};
 
 use super::EventOutbox;
 use crate::{
@@ -137,7 +137,7 @@ impl EventOutbox {
     }
 }
 
-fn deliveries_key(webhook: u64) -> Key<EventRecordTable> {
+fn deliveries_key(webhook: u64) -> TableKey<EventRecordTable> {
     EventRecordTable::key(&format!("deliveries/{webhook:016x}"))
 }
 

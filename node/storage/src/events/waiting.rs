@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use zot_contract::ClientRequest;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_ports::metadata::Stored;
+use zot_ports::metadata::TableRow;
 
 use super::{Event, EventImage, EventKind, EventOutbox, EventType, ScanSummary};
 use crate::{
@@ -89,7 +89,7 @@ impl EventOutbox {
 /// Reads an event. Returns nothing for a kind that this release does not know: a later release
 /// sends it, or it expires.
 fn read(
-    Stored { key, value: row, .. }: Stored<EventTable>,
+    TableRow { key, value: row, .. }: TableRow<EventTable>,
     repository: &RepositoryName,
     number: u64,
 ) -> Result<Option<Event>> {

@@ -1,7 +1,7 @@
 //! Reads and removes the marks of changes that an image layout lacks.
 
 use zot_oci::{Digest, RepositoryName};
-use zot_ports::metadata::{Key, MetadataStore, RowChange, RowCondition, RowKey, RowRange};
+use zot_ports::metadata::{MetadataStore, RowChange, RowCondition, RowKey, RowRange, TableKey};
 
 use crate::{Result, tables::ProjectionMarkTable};
 
@@ -20,7 +20,7 @@ pub(crate) struct ProjectionMark {
 }
 
 impl ProjectionMark {
-    pub(crate) fn key(&self) -> Key<ProjectionMarkTable> {
+    pub(crate) fn key(&self) -> TableKey<ProjectionMarkTable> {
         ProjectionMarkTable::key(&self.name, &self.digest)
     }
 

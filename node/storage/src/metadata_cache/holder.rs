@@ -10,8 +10,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 use zot_contract::LeaseRevocation;
 use zot_oci::RepositoryName;
 use zot_ports::metadata::{
-    CommitOutcome, ConflictRetries, MetadataStore, Row, RowCondition, RowKey, Stored, Transaction,
-    retry_conflicts,
+    CommitOutcome, ConflictRetries, MetadataStore, Row, RowCondition, RowKey, TableRow,
+    Transaction, retry_conflicts,
 };
 use zot_runtime::{tasks::spawn, telemetry::chain};
 use zot_timing::LeaseStopwatch;
@@ -110,7 +110,7 @@ impl MetadataCache {
         &self,
         name: &RepositoryName,
         token: u64,
-        row: Option<&Stored<ReadLeaseTable>>,
+        row: Option<&TableRow<ReadLeaseTable>>,
     ) -> Option<LeaseRow> {
         let mut lease = row.map(|row| row.value.clone()).unwrap_or_default();
         let address = self.address.lock().clone();

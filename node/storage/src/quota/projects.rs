@@ -6,7 +6,7 @@ use tokio::time::sleep;
 use zot_contract::{QuotaKind, QuotaStatus};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
-use zot_ports::metadata::Stored;
+use zot_ports::metadata::TableRow;
 
 use super::{
     Quotas,
@@ -70,7 +70,7 @@ impl Quotas {
             .metadata
             .read_many(projects.iter().map(|counter| counter.row_key()))
             .await?;
-        let is_new = |usage: Option<Stored<UsageTable>>| {
+        let is_new = |usage: Option<TableRow<UsageTable>>| {
             usage.is_none_or(|usage| usage.counted_unix_ms == 0)
         };
         let new: Vec<_> = projects

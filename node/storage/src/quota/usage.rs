@@ -9,7 +9,7 @@ use tokio::{
 };
 use zot_contract::RegistryError;
 use zot_oci::{Digest, RepositoryName};
-use zot_ports::metadata::{Key, MetadataStore, RowCondition};
+use zot_ports::metadata::{MetadataStore, RowCondition, TableKey};
 use zot_runtime::telemetry::chain;
 
 use super::{
@@ -330,7 +330,7 @@ impl QuotaCounter {
         metadata.read_or_default(self.row_key()).await
     }
 
-    pub(super) fn row_key(&self) -> Key<UsageTable> {
+    pub(super) fn row_key(&self) -> TableKey<UsageTable> {
         UsageTable::key(&self.key)
     }
 

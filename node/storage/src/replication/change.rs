@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zot_oci::{Digest, ManifestReference, MediaType, RepositoryName};
-use zot_ports::metadata::Key;
+use zot_ports::metadata::TableKey;
 
 use crate::{
     Result,
@@ -111,6 +111,6 @@ fn stamp_name(reference: &ManifestReference) -> String {
 pub(super) fn stamp_key(
     repository: &RepositoryName,
     reference: &ManifestReference,
-) -> Key<StampTable> {
+) -> TableKey<StampTable> {
     StampTable::key(repository, &stamp_name(reference))
 }

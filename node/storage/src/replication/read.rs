@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
-use zot_ports::metadata::{ConflictRetries, RowCondition, RowSet, Stored};
+use zot_ports::metadata::{ConflictRetries, RowCondition, RowSet, TableRow};
 
 use super::{KnownChange, OwnSite, ReplicationLog, StampedChange, change::stamp_key};
 use crate::{
@@ -194,7 +194,7 @@ impl ReplicationLog {
                 .metadata
                 .read_many(references.iter().map(|reference| stamp_key(repository, reference)))
         };
-        let versions = |stamps: &[Option<Stored<StampTable>>]| {
+        let versions = |stamps: &[Option<TableRow<StampTable>>]| {
             Vec::from_iter(stamps.iter().map(|stamp| stamp.as_ref().map(|it| it.version)))
         };
         let mut attempts = ConflictRetries::default();
@@ -233,7 +233,7 @@ impl ReplicationLog {
 /// Combines the stamp and the row of a tag or a manifest. Also returns whether they disagree.
 fn state_of(
     reference: &ManifestReference,
-    stamp: Option<&Stored<StampTable>>,
+    stamp: Option<&TableRow<StampTable>>,
     stored: Option<StampedChange>,
 ) -> Result<(StampedState, bool)> {
     let unchanged = RowCondition::unchanged(stamp.map(|row| row.version));
@@ -263,13 +263,14 @@ fn estimated(
 ) -> Result<Option<StampedChange>> {
     let (origin, digest, made_unix_ms, user, subject, arrival) = match reference {
         ManifestReference::Tag(tag) => {
-            let Some(Stored { value: row, .. }) = rows.get(TagTable::key(repository, tag))? else {
+            let Some(TableRow { value: row, .. }) = rows.get(TagTable::key(repository, tag))?
+            else {
                 return Ok(None);
             };
             (row.provenance(), row.target()?, row.pushed_unix_ms, row.pushed_by, None, row.arrival)
         }
         ManifestReference::Digest(digest) => {
-            let Some(Stored { value: row, .. }) =
+            let Some(TableRow { value: row, .. }) =
                 rows.get(ManifestTable::key(repository, digest))?
             else {
                 return Ok(None);

@@ -30,7 +30,7 @@ macro_rules! table {
 
         impl $table {
             /// The rows whose names go on with `start`, and whose rest is greater than `after`.
-            pub fn starting_with(start: &str, after: Option<&str>) -> Range<Self> {
+            pub fn starting_with(start: &str, after: Option<&str>) -> TableRange<Self> {
                 Range::new(named_range(format!("{}{start}", $prefix), after))
             }
         }
@@ -52,7 +52,7 @@ macro_rules! table {
 
         impl $table {$(
             #[doc = concat!("The rows of `", stringify!($source), "`.")]
-            pub fn $range($($argument: $argument_type),*) -> Range<Self> {
+            pub fn $range($($argument: $argument_type),*) -> TableRange<Self> {
                 Range::new($source)
             }
         )*}
@@ -60,8 +60,8 @@ macro_rules! table {
     (@key $table:ident<$value:ty>, ($($part:ident: $type:ty),*) => $encode:expr, |$key:ident| $decode:expr) => {
         impl $table {
             /// Returns the key of a row.
-            pub fn key($($part: &$type),*) -> Key<Self> {
-                Key::new($encode)
+            pub fn key($($part: &$type),*) -> TableKey<Self> {
+                TableKey::new($encode)
             }
         }
 

@@ -13,7 +13,7 @@ mod tests;
 use zot_contract::{OperationId, UserName};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_ports::metadata::{
-    Key, Range, RawValue, RowChange, RowKey, RowKind, RowRange, Table, Writable,
+    RawValue, RowChange, RowKey, RowKind, RowRange, Table, TableKey, TableRange, Writable,
 };
 
 use self::{
@@ -22,7 +22,7 @@ use self::{
 };
 
 /// A table whose keys offer no writes, because a change of it needs other rows with it.
-pub trait Guarded: Table {}
+pub trait GuardedTable: Table {}
 
 /// Returns the mark that every change of a manifest, its tags or a blob writes for the projector.
 pub fn projection_mark(repository: &RepositoryName, digest: &Digest) -> RowChange {
@@ -86,7 +86,7 @@ table! {
 
 table! {
     /// Tags. Only [`TagPlanner`](crate::changes::TagPlanner) writes them.
-    TagTable: Guarded<TagRow> = Tag(repository: RepositoryName, tag: Tag);
+    TagTable: GuardedTable<TagRow> = Tag(repository: RepositoryName, tag: Tag);
     in_repository(repository: &RepositoryName) = RowRange::Tags(repository.clone(), None);
     after(repository: &RepositoryName, tag: Option<String>) =
         RowRange::Tags(repository.clone(), tag);

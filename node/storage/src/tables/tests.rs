@@ -17,7 +17,7 @@ struct Sample {
 }
 
 /// Compares a key, and the table's value, with the line of the table in the fixtures.
-fn sample<T: Table<Value: Debug>>(key: Key<T>) -> Sample {
+fn sample<T: Table<Value: Debug>>(key: TableKey<T>) -> Sample {
     let table = type_name::<T>().rsplit("::").next().unwrap();
     let mut lines =
         include_str!("fixtures.txt").lines().map(|line| line.split('\t').collect::<Vec<_>>());

@@ -66,7 +66,7 @@ fn read_only<T>() -> Result<T> {
 
 #[boxed]
 impl DistributionTree for MemoryTree {
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         "memory".to_owned()
     }
 

@@ -130,7 +130,7 @@ impl DistributionAdoption {
 
     /// Returns the location of the tree, for people.
     pub fn location(&self) -> String {
-        self.tree.place()
+        self.tree.location()
     }
 
     /// Returns whether any pass has ended.
@@ -262,14 +262,14 @@ impl DistributionAdoption {
             };
             if is_dry_run && report.added_manifests > 0 {
                 return Err(Error::remote(
-                    format!("plan the release of `{}`", tree.place()),
+                    format!("plan the release of `{}`", tree.location()),
                     "it has images that are not adopted yet: run `zot migrate` first",
                 ));
             }
             let lost = report.count(&LOST_BY_RELEASE);
             if lost > 0 && !is_forced {
                 return Err(Error::remote(
-                    format!("release `{}`", tree.place()),
+                    format!("release `{}`", tree.location()),
                     format!(
                         "the content of {lost} findings is not adopted and would be lost: `zot migrate` lists them, and `--force` deletes them"
                     ),
@@ -342,7 +342,7 @@ impl DistributionAdoption {
         let before = AdoptionState::read(tree).await?.unwrap_or_default();
         if before.storage == TreeOwnership::Releasing {
             tracing::warn!(
-                place = tree.place(),
+                place = tree.location(),
                 "the release of Distribution's storage was interrupted: `zot migrate --release storage` finishes it"
             );
             return Ok(None);
@@ -352,7 +352,7 @@ impl DistributionAdoption {
         }
         if self.awaits_upgrade().await? {
             return Err(Error::remote(
-                format!("adopt `{}`", tree.place()),
+                format!("adopt `{}`", tree.location()),
                 "members of an earlier release may use this store, and could not read it afterwards: upgrade all nodes, \
                  and start them; they adopt it then",
             ));
@@ -377,7 +377,7 @@ impl DistributionAdoption {
                 > report.equal_manifests
             {
                 let detail = "most links name bytes that are absent: check that `blobs` is mounted and complete";
-                report.note(FindingKind::Failed, tree.place(), detail);
+                report.note(FindingKind::Failed, tree.location(), detail);
             }
         }
         Ok(Some(report))

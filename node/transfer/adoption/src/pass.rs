@@ -87,7 +87,7 @@ impl<'a> AdoptionPass<'a> {
             |at: usize| signs.get(at).is_some_and(|it| it.as_ref().is_some_and(|it| it.is_regular));
         if has(0) {
             return Err(Error::remote(
-                format!("adopt Distribution's storage in `{}`", tree.place()),
+                format!("adopt Distribution's storage in `{}`", tree.location()),
                 format!(
                     "GitLab keeps the tags of this registry in its database (`{GITLAB_SIGN}` exists), so those in the storage are stale or absent: \
                      set `storage.adoptDistribution` to false or use other storage, and copy the images with `zot migrate --from URL`"
@@ -138,7 +138,8 @@ impl<'a> AdoptionPass<'a> {
     }
 
     pub(super) async fn run(&self) -> Result<MigrationReport> {
-        let mut report = MigrationReport { sources: vec![self.tree.place()], ..Default::default() };
+        let mut report =
+            MigrationReport { sources: vec![self.tree.location()], ..Default::default() };
         (self.cx.progress)("listing Distribution's repositories", 0, 0);
         let mut names = self.names(&mut report).await?;
         if let Some(engine) = self.engine.filter(|_| self.follows_deletions() && !names.is_empty())

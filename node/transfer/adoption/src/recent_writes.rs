@@ -22,7 +22,7 @@ pub(super) async fn expect_none(tree: &dyn DistributionTree, now_unix_ms: u64) -
         return Ok(());
     }
     Err(Error::remote(
-        format!("release `{}`", tree.place()),
+        format!("release `{}`", tree.location()),
         format!(
             "Distribution may still run, and would lose its images: it wrote to `{}` {minutes} min ago. Stop it, and add \
              `--source-stopped`, or wait until nothing was written for {UNCHANGED_MINUTES_MIN} min",

@@ -14,7 +14,7 @@ use zot_ports::{
     distribution::{DistributionTree, data_path},
     metadata::{
         CommitOutcome, ConflictRetries, INLINE_BYTES_MAX, RawValue, RowChange, RowCondition,
-        RowKey, RowSet, Stored, Table, Transaction,
+        RowKey, RowSet, Table, TableRow, Transaction,
     },
 };
 use zot_storage::{
@@ -261,7 +261,7 @@ impl AdoptionWriter<'_> {
     async fn manifest_changes(
         &self,
         image: &TreeImage,
-        stored: Option<Stored<ManifestTable>>,
+        stored: Option<TableRow<ManifestTable>>,
         tags: Vec<Vec<RowChange>>,
     ) -> Result<Vec<ChangeGroup>> {
         let digest = image.wanted.digest;

@@ -148,7 +148,7 @@ impl ArchiveWriter {
         }
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         let current = self.begun.checked_sub(1).and_then(|index| self.paths.get(index));
         current.map_or_else(|| "standard output".to_owned(), |path| quoted(path))
     }
@@ -158,9 +158,9 @@ impl ArchiveWriter {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => self.no_room("is full"),
             ErrorKind::FileTooLarge => ArchiveError::Refused(format!(
                 "{} is too large for its file system; for FAT32, use `--output` with `--part-size 4GB`",
-                self.place()
+                self.location()
             )),
-            _ => ArchiveError::File { doing: format!("write to {}", self.place()), source },
+            _ => ArchiveError::File { doing: format!("write to {}", self.location()), source },
         }
     }
 
@@ -168,7 +168,7 @@ impl ArchiveWriter {
         ArchiveError::Refused(format!(
             "the disk of {} {state}, and the archive has {} bytes. Export fewer images, or write parts \
              to a larger disk with `--output` and `--part-size`",
-            self.place(),
+            self.location(),
             self.bytes
         ))
     }

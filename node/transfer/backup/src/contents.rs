@@ -20,7 +20,7 @@ use zot_macros::boxed;
 use zot_oci::{Descriptor, Digest, ManifestKind, RepositoryName, Tag};
 use zot_ports::{
     Error, Result,
-    metadata::{MetadataStore, RowKey, RowRange, Stored},
+    metadata::{MetadataStore, RowKey, RowRange, TableRow},
 };
 use zot_storage::{
     ContentStore, PrivateMarks,
@@ -164,7 +164,7 @@ impl RepositoryListing<'_> {
         self.list_manifest(digest, row).await.map(|()| true)
     }
 
-    async fn list_tag(&mut self, tag: Tag, mut tagged: Stored<TagTable>) -> Result<()> {
+    async fn list_tag(&mut self, tag: Tag, mut tagged: TableRow<TagTable>) -> Result<()> {
         loop {
             let manifest = tagged.target()?;
             if self.find_manifest(manifest).await? {

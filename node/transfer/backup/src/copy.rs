@@ -145,7 +145,7 @@ impl BackupWriter {
             Some(room) if room < missing => {
                 let [missing, room] = [missing, room].map(|bytes| bytes / 1_000_000);
                 Err(Error::backups(
-                    self.files.place(),
+                    self.files.location(),
                     format!("this one needs {missing} MB more, and {room} MB are free"),
                 ))
             }

@@ -88,7 +88,7 @@ async fn needed(files: &dyn BackupFiles, backups: &[&BackupRecord]) -> Result<Ha
             if needed.insert(repository.record.digest) {
                 let record = read_repository(files, repository).await.map_err(|error| {
                     Error::backups(
-                        files.place(),
+                        files.location(),
                         format!("old backups stay, because {}", chain(&error)),
                     )
                 })?;

@@ -269,7 +269,7 @@ pub(super) fn described(digest: Digest, size: u64) -> Descriptor {
 pub async fn read_backups(files: &dyn BackupFiles) -> Result<Vec<(BackupName, BackupRecord)>> {
     let FoundBackups { readable, unreadable } = find_backups(files).await?;
     match unreadable.into_iter().next() {
-        Some((_, reason)) => Err(Error::backups(files.place(), reason)),
+        Some((_, reason)) => Err(Error::backups(files.location(), reason)),
         None => Ok(readable),
     }
 }

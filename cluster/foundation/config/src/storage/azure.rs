@@ -1,6 +1,6 @@
 //! `storageDriver` with the name `azure`: a container of Azure Blob Storage.
 
-use super::driver_section::{BucketPlace, BucketSection, DriverSection, choices, require};
+use super::driver_section::{BucketLocation, BucketSection, DriverSection, choices, require};
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
@@ -192,8 +192,8 @@ impl DriverSection for AzureConfig {
 }
 
 impl BucketSection for AzureConfig {
-    fn place(&self) -> BucketPlace {
-        BucketPlace {
+    fn location(&self) -> BucketLocation {
+        BucketLocation {
             endpoint: self.service_url.clone(),
             bucket: format!("azure://{}/{}", self.account_name, self.container),
             prefix: self.root_directory.trim_matches('/').to_owned(),

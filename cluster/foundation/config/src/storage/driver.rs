@@ -24,8 +24,8 @@ drivers! {
 impl StorageDriver {
     /// The bucket with the prefix of its keys, as a URL. Stores with the same place are one store.
     #[must_use]
-    pub fn place(&self) -> String {
-        self.section().place().to_string()
+    pub fn location(&self) -> String {
+        self.section().location().to_string()
     }
 
     /// The `host:port` of the service, unless it follows from other settings, such as a region.
@@ -65,8 +65,8 @@ mod tests {
         ];
         for (index, one) in drivers.iter().enumerate() {
             for other in &drivers[index + 1..] {
-                assert_ne!(one.place(), other.place());
-                assert!(!one.section().place().overlaps(&other.section().place()));
+                assert_ne!(one.location(), other.location());
+                assert!(!one.section().location().overlaps(&other.section().location()));
                 let keys = [one, other].map(|driver| (driver.name(), driver.section().identity()));
                 assert_ne!(keys[0], keys[1], "`zot pair` could not tell them apart");
             }

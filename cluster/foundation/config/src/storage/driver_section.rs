@@ -141,7 +141,7 @@ pub(crate) fn require(driver: &str, keys: &[(&str, &str)], path: &KeyPath, repor
 
 /// The place of a store's content in a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BucketPlace {
+pub(crate) struct BucketLocation {
     /// The address of the service, if the configuration has one: two services may have buckets with
     /// the same name.
     pub(crate) endpoint: Option<String>,
@@ -152,13 +152,13 @@ pub(crate) struct BucketPlace {
     pub(crate) prefix: String,
 }
 
-impl fmt::Display for BucketPlace {
+impl fmt::Display for BucketLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.bucket, self.prefix)
     }
 }
 
-impl BucketPlace {
+impl BucketLocation {
     /// Whether one of two places lies inside the other.
     pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let (one, two) = (components(&self.prefix), components(&other.prefix));
@@ -171,7 +171,7 @@ impl BucketPlace {
 /// The keys of a driver for content.
 pub(crate) trait BucketSection: DriverSection {
     /// The place of the content. Stores with the same place are one store.
-    fn place(&self) -> BucketPlace;
+    fn location(&self) -> BucketLocation;
 
     /// The key that only matters to redirected clients, if it is set.
     fn redirect_key(&self) -> Option<&'static str> {

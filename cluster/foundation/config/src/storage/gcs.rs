@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::driver_section::{BucketPlace, BucketSection, DriverSection, require};
+use super::driver_section::{BucketLocation, BucketSection, DriverSection, require};
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
@@ -54,8 +54,8 @@ impl DriverSection for GcsConfig {
 }
 
 impl BucketSection for GcsConfig {
-    fn place(&self) -> BucketPlace {
-        BucketPlace {
+    fn location(&self) -> BucketLocation {
+        BucketLocation {
             endpoint: self.service_url.clone(),
             bucket: format!("gs://{}", self.bucket),
             prefix: self.root_directory.trim_matches('/').to_owned(),

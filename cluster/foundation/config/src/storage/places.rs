@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{CacheDriver, StorageConfig, StoreConfig, driver_section::BucketPlace};
+use super::{CacheDriver, StorageConfig, StoreConfig, driver_section::BucketLocation};
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
 use crate::setting::section::show;
@@ -13,10 +13,11 @@ use crate::setting::section::show;
 impl StoreConfig {
     /// The place of the store. Two sections with the same place use one store.
     #[must_use]
-    pub fn place(&self) -> String {
-        self.storage_driver
-            .as_ref()
-            .map_or_else(|| self.root_directory.display().to_string(), super::StorageDriver::place)
+    pub fn location(&self) -> String {
+        self.storage_driver.as_ref().map_or_else(
+            || self.root_directory.display().to_string(),
+            super::StorageDriver::location,
+        )
     }
 
     /// The settings that say where the images and the metadata of a remote store are, by their keys
@@ -91,8 +92,8 @@ fn shared_rows(at: &KeyPath, earlier: &StoreConfig, store: &StoreConfig) -> Opti
     })
 }
 
-fn bucket(store: &StoreConfig) -> Option<BucketPlace> {
-    store.storage_driver.as_ref().map(|driver| driver.section().place())
+fn bucket(store: &StoreConfig) -> Option<BucketLocation> {
+    store.storage_driver.as_ref().map(|driver| driver.section().location())
 }
 
 /// The keys whose values differ. Secrets are not compared.

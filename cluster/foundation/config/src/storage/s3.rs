@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use url::Url;
 
-use super::driver_section::{BucketPlace, BucketSection, DriverSection, require};
+use super::driver_section::{BucketLocation, BucketSection, DriverSection, require};
 use crate::external_service::ExternalService;
 use crate::key_path::KeyPath;
 use crate::report::ConfigReport;
@@ -82,8 +82,8 @@ impl S3Config {
 
     /// The bucket with the prefix of its keys. Stores with the same place are one store.
     #[must_use]
-    pub fn place(&self) -> String {
-        BucketSection::place(self).to_string()
+    pub fn location(&self) -> String {
+        BucketSection::location(self).to_string()
     }
 
     fn check_endpoints(&self, path: &KeyPath, report: &ConfigReport) {
@@ -168,8 +168,8 @@ impl DriverSection for S3Config {
 }
 
 impl BucketSection for S3Config {
-    fn place(&self) -> BucketPlace {
-        BucketPlace {
+    fn location(&self) -> BucketLocation {
+        BucketLocation {
             endpoint: self.region_endpoint.clone(),
             bucket: format!("s3://{}", self.bucket),
             prefix: self.root_directory.trim_matches('/').to_owned(),

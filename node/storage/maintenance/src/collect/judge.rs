@@ -6,7 +6,7 @@ use std::{collections::HashSet, time::Duration};
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
     Result,
-    metadata::{Row, RowKey, Stored},
+    metadata::{Row, RowKey, TableRow},
 };
 use zot_storage::{
     CopyLifetime, SCANNER,
@@ -114,7 +114,7 @@ impl GarbageCollector {
     ) -> Result<Option<UnneededManifest>> {
         let candidate = rows.candidate;
         if let Some(row) = rows.manifest.clone() {
-            let Stored { key, value: row, version } =
+            let TableRow { key, value: row, version } =
                 ManifestTable::key(facts.name, &candidate.digest).decode(row)?;
             let decision = self.judge_stored(facts, candidate, &row).await?;
             return Ok(decision.map(|decision| UnneededManifest {
@@ -125,7 +125,7 @@ impl GarbageCollector {
             }));
         }
         let Some(row) = rows.deleted.clone() else { return Ok(None) };
-        let Stored { key, value: deleted, version } =
+        let TableRow { key, value: deleted, version } =
             DeletedManifestTable::key(facts.name, &candidate.digest).decode(row)?;
         let due =
             self.due(candidate, deleted.deleted_unix_ms, self.content.kept_for.unwrap_or_default());

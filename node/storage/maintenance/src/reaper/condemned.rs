@@ -29,7 +29,7 @@ use std::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zot_ports::{
     BlobAddress, Error, Result,
-    metadata::{RowKind, Stored},
+    metadata::{RowKind, TableRow},
 };
 use zot_storage::{
     format::complete_version,
@@ -101,7 +101,7 @@ impl BytesReaper {
 
     /// Condemned locations whose bytes are still there, up to the limit. Deletes rows that have served
     /// their purpose.
-    async fn condemned_locations(&self) -> Result<BTreeMap<String, Stored<CondemnedTable>>> {
+    async fn condemned_locations(&self) -> Result<BTreeMap<String, TableRow<CondemnedTable>>> {
         let mut locations = BTreeMap::new();
         let mut rows = self.content.metadata.rows(CondemnedTable::all(), CONDEMNED_PAGE);
         while let Some((location, row)) = rows.next().await? {
@@ -165,7 +165,7 @@ impl BytesReaper {
     async fn settle(
         &self,
         location: &str,
-        row: &Stored<CondemnedTable>,
+        row: &TableRow<CondemnedTable>,
         is_unreferenced: bool,
     ) -> Result<bool> {
         let removed = CondemnedRow { removed: true, ..row.value.clone() };

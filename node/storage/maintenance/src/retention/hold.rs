@@ -19,7 +19,7 @@ use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
     Result,
-    metadata::{Key, RowCondition},
+    metadata::{RowCondition, TableKey},
 };
 use zot_storage::tables::{
     KeptUntaggedTable, RetentionRulesTable, RetentionTable,
@@ -225,7 +225,7 @@ pub(super) fn decides_untagged(
         || (known.keeps_untagged || rules.doubts_untagged(name)) && rules.untagged(name).are_removed
 }
 
-fn rules_key(in_force: &RulesInForce) -> Key<RetentionRulesTable> {
+fn rules_key(in_force: &RulesInForce) -> TableKey<RetentionRulesTable> {
     RetentionRulesTable::key(&format!("{:016x}", in_force.id))
 }
 

@@ -7,7 +7,7 @@ use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
     Result,
     layouts::LayoutChange,
-    metadata::{RowKey, Stored},
+    metadata::{RowKey, TableRow},
 };
 use zot_storage::tables::{
     BlobTable, DamagedBlobTable, HolderTable, LinkTable, projection_mark, rows::DamagedRow,
@@ -60,7 +60,7 @@ impl Scrubber {
         Ok(settled)
     }
 
-    async fn follow_up(&self, digest: &Digest, row: &Stored<DamagedBlobTable>) -> Result<bool> {
+    async fn follow_up(&self, digest: &Digest, row: &TableRow<DamagedBlobTable>) -> Result<bool> {
         let found = self.stored_content(BlobTable::key(digest).raw).await?;
         match &found {
             Some(stored) if !stored.is_marked => self.settle_links(stored).await?,
@@ -78,7 +78,7 @@ impl Scrubber {
     async fn mark_again(
         &self,
         stored: &StoredContent,
-        damaged: &Stored<DamagedBlobTable>,
+        damaged: &TableRow<DamagedBlobTable>,
     ) -> Result<()> {
         let age_ms = self.content.wall.unix_ms().saturating_sub(damaged.found_unix_ms);
         if damaged.is_settled || u128::from(age_ms) < SETTLED_AFTER.as_millis() {

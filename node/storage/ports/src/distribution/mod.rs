@@ -64,7 +64,7 @@ pub struct TreeFile {
 #[boxed]
 pub trait DistributionTree: Debug + Send + Sync {
     /// Returns the location of the tree, for people.
-    fn place(&self) -> String;
+    fn location(&self) -> String;
 
     /// Whether files are on a disk, where reading them is cheap and the store has its own link to
     /// each blob.

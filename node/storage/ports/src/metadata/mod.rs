@@ -27,7 +27,9 @@ pub use memory::{MemoryBackup, MemoryMetadata};
 pub use outage::OutageDetector;
 pub use range_reader::{RangeEntry, RangeReader, RowSource};
 pub use retries::{ConflictRetries, retry_conflicts, retry_for_value};
-pub use table::{Key, Range, RawValue, RowSet, RowValue, Stored, Table, TableReader, Writable};
+pub use table::{
+    RawValue, RowSet, RowValue, Table, TableKey, TableRange, TableReader, TableRow, Writable,
+};
 
 /// The most bytes of a blob or manifest that are stored in its metadata row instead of the blob
 /// store.

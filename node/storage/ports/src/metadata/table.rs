@@ -65,27 +65,27 @@ impl RowValue for RawValue {
 }
 
 /// The key of a row of the table `T`.
-pub struct Key<T> {
+pub struct TableKey<T> {
     /// The key without its type.
     pub raw: RowKey,
     table: PhantomData<fn() -> T>,
 }
 
-impl<T: Table> Key<T> {
+impl<T: Table> TableKey<T> {
     /// Creates a key. Only the declaration of a table does so.
     pub fn new(raw: RowKey) -> Self {
         Self { raw, table: PhantomData }
     }
 
     /// Decodes the row of this key.
-    pub fn decode(self, row: Row) -> Result<Stored<T>> {
+    pub fn decode(self, row: Row) -> Result<TableRow<T>> {
         let value = T::Value::from_row(row.value)
             .map_err(|error| Error::damaged(format!("row of {self:?}"), error))?;
-        Ok(Stored { key: self, value, version: row.version })
+        Ok(TableRow { key: self, value, version: row.version })
     }
 }
 
-impl<T: Writable> Key<T> {
+impl<T: Writable> TableKey<T> {
     /// Writes the row, whatever it has now.
     pub fn put(self, value: &T::Value) -> RowChange {
         self.put_if(RowCondition::Anything, value)
@@ -117,29 +117,29 @@ impl<T: Writable> Key<T> {
     }
 }
 
-impl<T> Clone for Key<T> {
+impl<T> Clone for TableKey<T> {
     fn clone(&self) -> Self {
         Self { raw: self.raw.clone(), table: PhantomData }
     }
 }
 
-impl<T> fmt::Debug for Key<T> {
+impl<T> fmt::Debug for TableKey<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.raw.fmt(f)
     }
 }
 
 /// A row of the table `T`, as it was read.
-pub struct Stored<T: Table> {
+pub struct TableRow<T: Table> {
     /// Its key.
-    pub key: Key<T>,
+    pub key: TableKey<T>,
     /// Its value.
     pub value: T::Value,
     /// Changes with each write of the row.
     pub version: u64,
 }
 
-impl<T: Writable> Stored<T> {
+impl<T: Writable> TableRow<T> {
     /// Writes the row, unless it has changed since it was read.
     pub fn replace(&self, value: &T::Value) -> RowChange {
         self.key.clone().put_if(RowCondition::Version(self.version), value)
@@ -151,7 +151,7 @@ impl<T: Writable> Stored<T> {
     }
 }
 
-impl<T: Table> Deref for Stored<T> {
+impl<T: Table> Deref for TableRow<T> {
     type Target = T::Value;
 
     fn deref(&self) -> &T::Value {
@@ -160,9 +160,9 @@ impl<T: Table> Deref for Stored<T> {
 }
 
 /// Some rows of the table `T`.
-pub struct Range<T>(RowSource, PhantomData<fn() -> T>);
+pub struct TableRange<T>(RowSource, PhantomData<fn() -> T>);
 
-impl<T> Range<T> {
+impl<T> TableRange<T> {
     /// Creates a range. Only the declaration of a table does so.
     pub fn new(source: impl Into<RowSource>) -> Self {
         Self(source.into(), PhantomData)
@@ -208,12 +208,12 @@ pub struct RowSet(HashMap<RowKey, Row>);
 
 impl RowSet {
     /// Returns a row.
-    pub fn get<T: Table>(&self, key: Key<T>) -> Result<Option<Stored<T>>> {
+    pub fn get<T: Table>(&self, key: TableKey<T>) -> Result<Option<TableRow<T>>> {
         self.0.get(&key.raw).map(|row| key.decode(row.clone())).transpose()
     }
 
     /// Whether a row exists, even if it is damaged.
-    pub fn contains<T>(&self, key: Key<T>) -> bool {
+    pub fn contains<T>(&self, key: TableKey<T>) -> bool {
         self.0.contains_key(&key.raw)
     }
 
@@ -225,19 +225,19 @@ impl RowSet {
 
 impl dyn MetadataStore + '_ {
     /// Reads a row with its version.
-    pub async fn read<T: Table>(&self, key: Key<T>) -> Result<Option<Stored<T>>> {
+    pub async fn read<T: Table>(&self, key: TableKey<T>) -> Result<Option<TableRow<T>>> {
         self.get(&key.raw).await?.map(|row| key.decode(row)).transpose()
     }
 
     /// Reads the value of a row.
-    pub async fn value<T: Table>(&self, key: Key<T>) -> Result<Option<T::Value>> {
+    pub async fn value<T: Table>(&self, key: TableKey<T>) -> Result<Option<T::Value>> {
         Ok(self.read(key).await?.map(|row| row.value))
     }
 
     /// Reads the value of a row, which is empty if the row is absent, and the condition that it is unchanged.
     pub async fn read_or_default<T: Table<Value: Default>>(
         &self,
-        key: Key<T>,
+        key: TableKey<T>,
     ) -> Result<(T::Value, RowCondition)> {
         Ok(match self.read(key).await? {
             Some(row) => (row.value, RowCondition::Version(row.version)),
@@ -246,21 +246,21 @@ impl dyn MetadataStore + '_ {
     }
 
     /// Whether a row exists, even if it is damaged.
-    pub async fn exists<T>(&self, key: Key<T>) -> Result<bool> {
+    pub async fn exists<T>(&self, key: TableKey<T>) -> Result<bool> {
         Ok(self.get(&key.raw).await?.is_some())
     }
 
     /// Reads several rows, in the order of `keys`.
     pub fn read_many<T: Table>(
         &self,
-        keys: impl IntoIterator<Item = Key<T>>,
-    ) -> BoxFuture<'_, Result<Vec<Option<Stored<T>>>>> {
+        keys: impl IntoIterator<Item = TableKey<T>>,
+    ) -> BoxFuture<'_, Result<Vec<Option<TableRow<T>>>>> {
         self.read_keys(keys.into_iter().map(|key| key.raw).collect()).boxed()
     }
 
-    async fn read_keys<T: Table>(&self, keys: Vec<RowKey>) -> Result<Vec<Option<Stored<T>>>> {
+    async fn read_keys<T: Table>(&self, keys: Vec<RowKey>) -> Result<Vec<Option<TableRow<T>>>> {
         let rows = self.get_batches(&keys).await?.into_iter().zip(keys);
-        rows.map(|(row, key)| row.map(|row| Key::new(key).decode(row)).transpose()).collect()
+        rows.map(|(row, key)| row.map(|row| TableKey::new(key).decode(row)).transpose()).collect()
     }
 
     /// Reads rows of several tables.
@@ -280,18 +280,19 @@ impl dyn MetadataStore + '_ {
     /// Reads the rows of a range with the parts of their keys, `page_entries` at a time.
     pub fn rows<T: Table>(
         &self,
-        range: Range<T>,
+        range: TableRange<T>,
         page_entries: usize,
-    ) -> TableReader<'_, (RowKey, Row), (T::Id, Stored<T>)> {
-        let decode =
-            |(key, row)| T::id(&key).map(|id| Ok((id, Key::new(key).decode(row)?))).transpose();
+    ) -> TableReader<'_, (RowKey, Row), (T::Id, TableRow<T>)> {
+        let decode = |(key, row)| {
+            T::id(&key).map(|id| Ok((id, TableKey::new(key).decode(row)?))).transpose()
+        };
         TableReader { reader: self.scan_all(range.0, page_entries), decode }
     }
 
     /// Reads only the parts of the keys of a range, `page_entries` at a time.
     pub fn ids<T: Table>(
         &self,
-        range: Range<T>,
+        range: TableRange<T>,
         page_entries: usize,
     ) -> TableReader<'_, RowKey, T::Id> {
         TableReader { reader: self.all_keys(range.0, page_entries), decode: |key| Ok(T::id(&key)) }
@@ -315,7 +316,7 @@ impl dyn MetadataStore + '_ {
     /// returns nothing, the row stays as it is.
     pub async fn update<T: Writable>(
         &self,
-        key: Key<T>,
+        key: TableKey<T>,
         change: impl Fn(Option<T::Value>) -> Option<T::Value> + Send + Sync,
     ) -> Result<()> {
         retry_conflicts(|| async {

@@ -49,7 +49,7 @@
 
 use zot_contract::{ManifestOrigin, ManifestPush, RegistryError, Result, TagPush, TagRule};
 use zot_oci::{Descriptor, Digest, InvalidManifest, Manifest, RepositoryName, Tag};
-use zot_ports::metadata::{CommitOutcome, RowChange, RowCondition, RowSet, Stored, Table};
+use zot_ports::metadata::{CommitOutcome, RowChange, RowCondition, RowSet, Table, TableRow};
 
 use super::writer::ManifestWriter;
 use crate::{
@@ -197,7 +197,7 @@ impl ManifestWriter {
         for blob in blobs_of(manifest) {
             let (repository, digest) = (repository.clone(), blob.digest);
             let size = match found.get(LinkTable::key(&repository, &digest))? {
-                Some(Stored { key, value: known, .. }) => {
+                Some(TableRow { key, value: known, .. }) => {
                     let no_candidate = self.blob_writer.no_candidate(&repository, &digest, &known);
                     let link = LinkRow { touched_unix_ms: self.content.wall.unix_ms(), ..known };
                     if !self.is_held(&digest, &link, found).await? {

@@ -4,7 +4,7 @@
 use zot_contract::{CallContext, OriginalPush, Result, TagPush, TagRule};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
-use zot_ports::metadata::Stored;
+use zot_ports::metadata::TableRow;
 
 use super::history::TagHistory;
 use crate::tables::{
@@ -14,7 +14,7 @@ use crate::tables::{
 
 /// The last entry in the history of a tag that has a manifest.
 struct HistoryEntry {
-    row: Stored<TagHistoryTable>,
+    row: TableRow<TagHistoryTable>,
     /// Whether the history has no later entry.
     is_last: bool,
 }

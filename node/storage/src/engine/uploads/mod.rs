@@ -36,7 +36,7 @@ use zot_ports::{metadata::CommitOutcome, sessions::UploadSessionStore};
 use zot_runtime::tasks::spawn;
 
 use super::{blob_writer::BlobWriter, upload_bytes::UploadBytes};
-use crate::{content::ContentStore, operations::Operations, quota::Quotas};
+use crate::{content::ContentStore, operations::OperationRecords, quota::Quotas};
 use body::UploadBody;
 use content::{TakeError, UploadCheckpoint, UploadContent};
 use handover::UploadState;
@@ -100,7 +100,7 @@ pub(super) async fn detached<T: Send + 'static>(
 pub struct UploadManager {
     pub(crate) content: ContentStore,
     pub(crate) quotas: Arc<Quotas>,
-    pub(crate) operations: Operations,
+    pub(crate) operations: OperationRecords,
     pub(crate) blob_writer: BlobWriter,
     pub(crate) sessions: Arc<dyn UploadSessionStore>,
     pub(super) uploads: Arc<OpenUploads>,

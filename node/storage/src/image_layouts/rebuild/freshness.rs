@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use zot_oci::{Descriptor, Digest};
-use zot_ports::metadata::Stored;
+use zot_ports::metadata::TableRow;
 
 use crate::{
     image_layouts::index::{LayoutIndex, digest_and_tag},
@@ -60,7 +60,7 @@ impl ChangedIndex {
 }
 
 impl IndexFreshness {
-    pub(super) fn compare(found: &ChangedIndex, home: Option<&Stored<RepositoryTable>>) -> Self {
+    pub(super) fn compare(found: &ChangedIndex, home: Option<&TableRow<RepositoryTable>>) -> Self {
         let Some(home) = home else { return Self::Removed };
         match &home.index {
             None if found.as_of_unix_ms <= home.created_unix_ms => Self::Removed,

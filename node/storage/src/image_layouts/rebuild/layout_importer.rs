@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 use zot_oci::{Descriptor, Digest, RepositoryName};
 use zot_ports::{
     layouts::LayoutStore,
-    metadata::{RowCondition, Stored, retry_for_value},
+    metadata::{RowCondition, TableRow, retry_for_value},
 };
 use zot_runtime::telemetry::chain;
 
@@ -198,7 +198,7 @@ impl LayoutImporter {
         &self,
         name: &RepositoryName,
         found: ChangedIndex,
-        home: Option<Stored<RepositoryTable>>,
+        home: Option<TableRow<RepositoryTable>>,
         depth: IndexComparisonDepth<'_>,
     ) -> Result<Option<TakenOver>> {
         let standing = IndexFreshness::compare(&found, home.as_ref());
@@ -323,7 +323,7 @@ impl LayoutImporter {
     pub(crate) async fn home(
         &self,
         name: &RepositoryName,
-    ) -> Result<Option<Stored<RepositoryTable>>> {
+    ) -> Result<Option<TableRow<RepositoryTable>>> {
         self.content.metadata.read(RepositoryTable::key(name)).await
     }
 
@@ -340,7 +340,7 @@ impl LayoutImporter {
     pub(crate) async fn note(
         &self,
         name: &RepositoryName,
-        home: Option<&Stored<RepositoryTable>>,
+        home: Option<&TableRow<RepositoryTable>>,
         index: AgreedIndex,
     ) -> Result<bool> {
         let index = Some(index);

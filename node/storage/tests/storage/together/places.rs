@@ -266,7 +266,7 @@ async fn a_manifest_that_a_killed_process_left_is_removed_and_can_be_pushed_agai
 
 #[tokio::test]
 async fn who_was_relieved_removes_nothing_that_was_pushed_since() {
-    for pardoned in [true, false] {
+    for is_revived in [true, false] {
         let (stores, reaper, client) = scene().await;
         let push = large_manifest();
         client.put(push.clone()).await.unwrap();
@@ -277,13 +277,13 @@ async fn who_was_relieved_removes_nothing_that_was_pushed_since() {
         let (others, other, again) = (stores.clone(), client.clone(), push.clone());
         let event: Event = Box::new(move || {
             async move {
-                if pardoned {
-                    let mut pardon = Transaction::new();
-                    pardon.delete(
+                if is_revived {
+                    let mut revival = Transaction::new();
+                    revival.delete(
                         RowKey::Condemned(others.places().remove(0)),
                         RowCondition::Present,
                     );
-                    others.metadata.commit(pardon).await.unwrap();
+                    others.metadata.commit(revival).await.unwrap();
                 } else {
                     BytesReaper::new(&others.engine()).reap(others.places()).await.unwrap();
                 }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use parking_lot::Mutex;
 use zot_oci::{Digest, RepositoryName};
-use zot_ports::metadata::Stored;
+use zot_ports::metadata::TableRow;
 use zot_timing::unix_ms;
 
 use super::Projector;
@@ -152,7 +152,7 @@ impl PushJournal {
         &self,
         name: &RepositoryName,
         numbers: &HashSet<u64>,
-        home: Option<&Stored<RepositoryTable>>,
+        home: Option<&TableRow<RepositoryTable>>,
     ) {
         let now = unix_ms(std::time::SystemTime::now());
         let is_lost = |push: &JournaledPush| match home {
