@@ -92,11 +92,11 @@ impl MemberLiveness {
         term: u64,
         before: Option<(NodeId, Instant)>,
         members: &[NodeId],
-        patience: LivenessLimits,
+        limits: LivenessLimits,
     ) {
         let goes_on = self
             .leading
-            .is_some_and(|(led, checked)| led == term && now - checked <= patience.silence / 2);
+            .is_some_and(|(led, checked)| led == term && now - checked <= limits.silence / 2);
         let is_new = self.leading.is_none_or(|(led, _)| led != term);
         self.leading = Some((term, now));
         if goes_on {
@@ -107,15 +107,15 @@ impl MemberLiveness {
         }
         self.heard = members.iter().map(|id| (*id, now)).collect();
         // An announcement may reach a new leader before its first check. Older ones are outdated.
-        self.left.retain(|_, announced| now - *announced <= patience.silence / 2);
+        self.left.retain(|_, announced| now - *announced <= limits.silence / 2);
         if let Some((leader, heard)) =
             before.filter(|(leader, _)| is_new && members.contains(leader))
         {
             // Leaves time for one more message: the previous leader may only now have learned where
             // to send it.
             let least = now
-                .checked_sub(patience.silence)
-                .map_or(now, |earliest| earliest + patience.presence * 2);
+                .checked_sub(limits.silence)
+                .map_or(now, |earliest| earliest + limits.presence * 2);
             self.heard.insert(leader, heard.max(least));
         }
     }

@@ -227,12 +227,12 @@ impl ConsensusNode {
     fn check_liveness(&self, term: u64) {
         let (members, timings) = (self.membership(), self.timings());
         let members: Vec<NodeId> = members.nodes().map(|(id, _)| *id).collect();
-        let patience =
+        let limits =
             crate::clock::LivenessLimits { silence: timings.silence, presence: timings.presence };
         let now = Instant::now();
         let mut attendance = self.attendance.lock();
         let before = self.leader_contact.lock().last();
-        attendance.check_members(now, term, before, &members, patience);
+        attendance.check_members(now, term, before, &members, limits);
         if self.aside.load(Ordering::Relaxed) {
             attendance.forget(self.id, now);
         } else {

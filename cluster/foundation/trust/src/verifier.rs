@@ -36,7 +36,7 @@ const SHOWN_MAX: usize = 50;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a call looks for signatures at upstreams after a lookup has failed.
-const PATIENCE: Duration = Duration::from_secs(5);
+const FAILING_SEARCH_MAX: Duration = Duration::from_secs(5);
 
 /// The maximum number of manifests whose signatures are searched for at upstreams: the image, and
 /// indexes that list it.
@@ -279,7 +279,7 @@ impl SignatureVerifier {
         let (begun, repository) = (Instant::now(), search.repository);
         for manifest in manifests.take(LOOKED_UP_MAX) {
             // Each lookup may take as long as the one that failed.
-            if search.effort.error.is_some() && begun.elapsed() > PATIENCE {
+            if search.effort.error.is_some() && begun.elapsed() > FAILING_SEARCH_MAX {
                 break;
             }
             let mut tagged = Vec::new();

@@ -43,12 +43,12 @@ pub(super) struct LaneConnection {
     /// How many bytes must have arrived before the kernel wakes the reader.
     wakes_at: usize,
     /// How long the reader waits for the next byte.
-    patience: Duration,
+    idle_timeout: Duration,
 }
 
 impl LaneConnection {
-    pub(super) fn new(io: PlaneConnection, patience: Duration) -> Self {
-        Self { io, bytes: BytesMut::new(), wakes_at: 1, patience }
+    pub(super) fn new(io: PlaneConnection, idle_timeout: Duration) -> Self {
+        Self { io, bytes: BytesMut::new(), wakes_at: 1, idle_timeout }
     }
 
     /// Returns the next header. `missing` is the number of bytes of the blob that are still to
@@ -108,19 +108,16 @@ impl LaneConnection {
     /// Returns `None` if that is not possible.
     async fn piped(&mut self, most: usize, pipes: &PipePool) -> io::Result<Option<KernelBytes>> {
         self.wake_at(most.min(READ_BYTES));
-        let mut patience = WAIT_FOR_OTHERS_MAX;
+        let mut within = WAIT_FOR_OTHERS_MAX;
         while let Some(socket) = self.io.plain_socket() {
-            match timeout(
-                patience,
-                socket.async_io(Interest::READABLE, || pipes.fill(socket, most)),
-            )
-            .await
+            match timeout(within, socket.async_io(Interest::READABLE, || pipes.fill(socket, most)))
+                .await
             {
                 Ok(filled) => return Ok(filled?.map(KernelBytes::Pipe)),
-                Err(_) if patience == self.patience => return Err(io::ErrorKind::TimedOut.into()),
+                Err(_) if within == self.idle_timeout => return Err(io::ErrorKind::TimedOut.into()),
                 Err(_) => {
                     self.wake_at(1);
-                    patience = self.patience;
+                    within = self.idle_timeout;
                 }
             }
         }
@@ -227,7 +224,7 @@ impl LaneConnection {
             Some(came) => came?,
             None => {
                 self.wake_at(1);
-                timeout(self.patience, self.io.read_buf(&mut (&mut self.bytes).limit(most)))
+                timeout(self.idle_timeout, self.io.read_buf(&mut (&mut self.bytes).limit(most)))
                     .await
                     .map_err(|_| io::ErrorKind::TimedOut)??
             }

@@ -31,7 +31,7 @@ macro_rules! table {
         impl $table {
             /// The rows whose names go on with `start`, and whose rest is greater than `after`.
             pub fn starting_with(start: &str, after: Option<&str>) -> TableRange<Self> {
-                Range::new(named_range(format!("{}{start}", $prefix), after))
+                TableRange::new(named_range(format!("{}{start}", $prefix), after))
             }
         }
     };
@@ -53,7 +53,7 @@ macro_rules! table {
         impl $table {$(
             #[doc = concat!("The rows of `", stringify!($source), "`.")]
             pub fn $range($($argument: $argument_type),*) -> TableRange<Self> {
-                Range::new($source)
+                TableRange::new($source)
             }
         )*}
     };

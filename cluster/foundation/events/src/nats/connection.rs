@@ -159,9 +159,9 @@ impl NatsServer {
         // If that fails, the server may have been configured anew, and the next connection waits
         // for the greeting.
         let begins_with_tls = self.begins_with_tls.swap(false, Relaxed);
-        let patience =
+        let greeting_wait =
             if begins_with_tls { Duration::ZERO } else { GREETED_WITHIN.min(within / 3) };
-        let greeting = timeout(patience, read_greeting(&mut stream)).await.ok().transpose()?;
+        let greeting = timeout(greeting_wait, read_greeting(&mut stream)).await.ok().transpose()?;
         if greeting
             .as_ref()
             .is_none_or(|info| self.wants_tls || info.tls_required || address.scheme() == "tls")
