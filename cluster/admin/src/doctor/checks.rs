@@ -63,8 +63,8 @@ checks! {
         "the cluster has one node less, and with local storage its repositories are unavailable",
         "if it does not come back, read its log, and start or replace it";
     GATEWAY "gateway",
-        "it could not be examined",
-        "unless it was stopped on purpose, read its log";
+        "it could not be examined, and clients need at least one gateway",
+        "unless it was stopped on purpose, read its log, and start it";
     QUORUM "quorum",
         "the members cannot change, and with shared storage a node that has seen no quorum refuses pushes",
         "start nodes until more than half are up and reach each other. The log of one that exits says why";

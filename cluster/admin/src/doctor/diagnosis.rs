@@ -1,6 +1,9 @@
 //! Compares the reports of processes, and merges all findings.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use zot_timing::readable;
 
@@ -9,6 +12,8 @@ use crate::records::{Diagnosis, Finding, ProcessReport};
 
 /// The age from which the report of a gateway no longer counts. It has missed three by then.
 const REPORT_AGE_MAX_MS: u64 = 35_000;
+/// The silence after which a gateway counts as scaled away, if others serve clients.
+const GATEWAY_GONE_AFTER_MS: u64 = 120_000;
 /// How far a clock may be from the others. A report takes a part of that to arrive.
 const CLOCK_SKEW_MAX_MS: u64 = 5_000;
 
@@ -17,10 +22,7 @@ impl Diagnosis {
     pub fn new(processes: Vec<ProcessReport>, mut findings: Vec<Finding>) -> Self {
         let (mut processes, silent): (Vec<_>, Vec<_>) =
             processes.into_iter().partition(|process| process.age_ms <= REPORT_AGE_MAX_MS);
-        for ProcessReport { name, age_ms, .. } in &silent {
-            let cause = format!("`{name}` has sent no report for {} s", age_ms / 1000);
-            findings.push(HealthCheck::GATEWAY.warning(name, &cause));
-        }
+        judge_gateways(&processes, &silent, &mut findings);
         processes.sort_by(|one, other| one.name.cmp(&other.name));
         compare_settings(&processes, &mut findings);
         compare_clocks(&processes, &mut findings);
@@ -53,6 +55,25 @@ impl Diagnosis {
             }
         }
         self.findings.sort_by_key(|finding| finding.severity);
+    }
+}
+
+/// A `silent` gateway may have been scaled away, so it is a problem only if no other serves clients.
+fn judge_gateways(
+    reporting: &[ProcessReport],
+    silent: &[ProcessReport],
+    findings: &mut Vec<Finding>,
+) {
+    let has_only_nodes = !reporting.is_empty() && reporting.iter().all(|it| it.role == "node");
+    let named = silent.iter().filter(|it| has_only_nodes || it.age_ms <= GATEWAY_GONE_AFTER_MS);
+    for ProcessReport { name, age_ms, .. } in named {
+        let age = readable::duration(Duration::from_millis(*age_ms));
+        let cause = format!("`{name}` has sent no report for {age}");
+        findings.push(HealthCheck::GATEWAY.finding(has_only_nodes, name, &cause));
+    }
+    if has_only_nodes && silent.is_empty() {
+        let cause = "no gateway has sent a report yet: none runs, or all run an earlier release";
+        findings.push(HealthCheck::GATEWAY.warning("", cause));
     }
 }
 

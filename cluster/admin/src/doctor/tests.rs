@@ -147,6 +147,21 @@ fn equal_findings_are_merged_and_those_of_a_silent_gateway_are_dropped() {
 }
 
 #[test]
+fn a_silent_gateway_is_a_problem_if_it_was_the_last() {
+    let mut responses = cluster();
+    for response in &mut responses {
+        own_report(response).role = "node".to_owned();
+    }
+    assert_eq!(summary(&responses), ["warning gateway"]);
+    let gateway = |pid, age_ms| ProcessReport { role: "gateway".to_owned(), age_ms, ..report(pid) };
+    responses[0].reports.as_mut().unwrap().push(gateway(7, DAY_MS));
+    assert_eq!(summary(&responses), ["problem gateway gateway-7"]);
+    responses[1].reports.as_mut().unwrap().push(gateway(8, 900));
+    responses[2].reports.as_mut().unwrap().push(gateway(9, 60_000));
+    assert_eq!(summary(&responses), ["warning gateway gateway-9"]);
+}
+
+#[test]
 fn a_long_list_keeps_its_problems() {
     let mut findings = vec![HealthCheck::DISK.warning("", "warned"); 30];
     findings.push(HealthCheck::DISK.problem("", "full"));

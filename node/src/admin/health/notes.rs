@@ -9,7 +9,7 @@ use zot_admin::ProcessReport;
 use zot_cluster::NodeId;
 use zot_timing::milliseconds;
 
-/// When a silent gateway counts as gone.
+/// When a silent gateway is forgotten. That takes the report of another, so the last ones stay.
 const GATEWAY_KEPT_FOR: Duration = Duration::from_secs(120);
 /// How long a restart may take.
 const STOP_KEPT_FOR: Duration = Duration::from_secs(300);
@@ -49,8 +49,7 @@ impl PeerNotes {
     /// Returns the last report of each gateway, with the time that its clock shows by now.
     pub(super) fn gateways(&self) -> Vec<ProcessReport> {
         let gateways = self.gateways.lock();
-        let recent = gateways.values().filter(|(at, _)| at.elapsed() < GATEWAY_KEPT_FOR);
-        let aged = recent.map(|(at, report)| {
+        let aged = gateways.values().map(|(at, report)| {
             let age_ms = milliseconds(at.elapsed());
             let unix_ms = report.unix_ms.saturating_add(age_ms);
             ProcessReport { age_ms, unix_ms, ..report.clone() }
