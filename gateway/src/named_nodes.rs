@@ -29,6 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long `verify` waits for a node to refuse a gateway without projects.
 const REFUSED_WITHIN: Duration = Duration::from_secs(2);
+/// How long `doctor` waits for Redis, which may be down.
+const RECALLED_WITHIN: Duration = Duration::from_millis(750);
 
 /// Warns if few of the configured nodes belong to the cluster, and fails if they have projects that
 /// the file has off. Asks the nodes, and Redis if none of them responds, unless `offline` forbids it.
@@ -129,7 +131,12 @@ pub async fn reach_cluster(
 #[boxed]
 pub async fn diagnose_cluster(cluster: &ClusterConfig) -> anyhow::Result<Diagnosis> {
     let dialer = dialer(cluster)?.proving(claim_keys(cluster)?);
-    let responses = survey_nodes(&dialer, cluster.node_addresses()).await;
+    let mut addresses = cluster.node_addresses();
+    // All configured nodes may have been replaced since the file was written.
+    if let Ok(Ok(remembered)) = timeout(RECALLED_WITHIN, remembered_nodes(cluster)).await {
+        addresses.extend(remembered);
+    }
+    let responses = survey_nodes(&dialer, addresses).await;
     Ok(Diagnosis::of_cluster(&responses, None))
 }
 
