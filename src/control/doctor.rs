@@ -61,7 +61,12 @@ fn diagnose_with_file(path: &Path) -> Diagnosis {
         Ok(loaded) => loaded.config,
         Err(error) => {
             let cause = chain(&error).to_string();
-            return Diagnosis::new(Vec::new(), vec![HealthCheck::CONFIG.problem("", &cause)]);
+            let skipped = "no process was examined, because the file cannot be used";
+            let findings = vec![
+                HealthCheck::CONFIG.problem("", &cause),
+                HealthCheck::UNCHECKED.problem("", skipped),
+            ];
+            return Diagnosis::new(Vec::new(), findings);
         }
     };
     let diagnosed = in_time(async {
