@@ -1,6 +1,6 @@
 # One image with one binary under three names; the command says which role it takes:
-#   zot serve FILE | zot-gateway serve FILE | zot-node serve FILE
-# Like zot's image, it also takes `serve FILE` alone, and starts without a configuration: at port 5000, with images in /var/lib/registry.
+#   zot serve CONFIG | zot-gateway serve CONFIG | zot-node serve CONFIG
+# Like zot's image, it also takes `serve CONFIG` alone, and starts without a configuration: at port 5000, with images in /var/lib/registry.
 #
 #   docker build -f deploy/Dockerfile -t localhost/zot .                        compiles it
 #     --build-arg REVISION=$(git rev-parse HEAD)                                so that it reports its commit
@@ -38,7 +38,7 @@ WORKDIR /var/lib/zot
 # The default configuration stores images in the first. The clusters of this directory use the second.
 VOLUME /var/lib/registry /var/lib/zot
 EXPOSE 5000 8080 9090
-# zot's image takes arguments without the binary's name. So its users write `docker run IMAGE serve FILE`.
+# zot's image takes arguments without the binary's name. So its users write `docker run IMAGE serve CONFIG`.
 ENTRYPOINT ["sh", "-c", "case $1 in serve|verify|verify-feature|scrub|schema|-*) set -- zot \"$@\" ;; esac; exec \"$@\"", "sh"]
 CMD ["zot", "serve", "/etc/zot/config.json"]
 # For the command above; gateways and nodes use their own name, as compose.yaml does. Images without metadata have to be adopted first,

@@ -104,7 +104,7 @@ fn explain_collection(arguments: &CollectArguments) -> ExitCode {
     if arguments.quiet == Some(true) {
         return ExitCode::SUCCESS;
     }
-    let config = arguments.config.as_deref().unwrap_or(Path::new("FILE")).display();
+    let config = arguments.config.as_deref().unwrap_or(Path::new("CONFIG")).display();
     let text = format!(
         "Nothing was removed: this is zot, which collects garbage while it serves. You can remove this job.\n\
          `zot gc plan {config}` shows what the next collection removes.\n"

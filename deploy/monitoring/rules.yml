@@ -95,7 +95,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Retention is on hold in {{ $value }} repositories of {{ $labels.store }}: it would remove most tags, or a rule is faulty"
-          action: Run `zot retention plan` to see them. Correct the policy in `storage.retention` or in the project, or run `zot retention confirm FILE REPOSITORY` if it is right.
+          action: Run `zot retention plan` to see them. Correct the policy in `storage.retention` or in the project, or run `zot retention confirm CONFIG REPOSITORY` if it is right.
 
       - alert: ZotCopiesFail
         expr: sum by (registry) (zot_copies_failing) > 0

@@ -77,8 +77,7 @@ fn draw_status(mut nodes: Vec<CollectionStatus>, now: SystemTime) -> String {
 
 fn draw_run(collected: &[CollectedRepository]) -> String {
     if collected.is_empty() {
-        return "nothing to remove; `zot gc plan FILE` shows what is not old enough yet\n"
-            .to_owned();
+        return "nothing to remove; `zot gc plan` shows what is not old enough yet\n".to_owned();
     }
     let mut rows = vec![["REPOSITORY", "MANIFESTS", "BLOBS", "FREED"].map(str::to_owned)];
     rows.extend(collected.iter().map(

@@ -135,7 +135,7 @@ fn draw(decided: &[DecidedTag], now: SystemTime) -> String {
             until => format!("is held until {}", date(until)),
         };
         text += &format!(
-            "{repository} {hold}: correct the rules, or run `zot retention confirm FILE {repository}`\n"
+            "{repository} {hold}: correct the rules, or run `zot retention confirm {repository}`\n"
         );
     }
     text
@@ -216,7 +216,7 @@ apps/web    sha256:12  goes      deleteUntagged                      3 min ago  
             held_until_unix_ms: Some(1_798_217_999_000),
         };
         let text = draw(&[held], UNIX_EPOCH);
-        let expected = "apps/web is held until 2026-12-25 16:59 UTC: correct the rules, or run `zot retention confirm FILE apps/web`\n";
+        let expected = "apps/web is held until 2026-12-25 16:59 UTC: correct the rules, or run `zot retention confirm apps/web`\n";
         assert!(text.ends_with(expected) && text.contains("  is held  "), "{text}");
     }
 }

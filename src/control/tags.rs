@@ -15,7 +15,7 @@ use crate::readable::{ago, count, date};
 
 /// The advice for tags that cannot be found or restored.
 const COLLECTED: &str = "garbage collection removes deleted tags and their images for good; \
-    `zot restore FILE DIRECTORY REPOSITORY` restores them from a backup\n";
+    `zot restore CONFIG DIRECTORY REPOSITORY` restores them from a backup\n";
 
 /// The commands on tags.
 #[derive(Debug, Subcommand)]
@@ -194,7 +194,7 @@ mod tests {
         };
         let expected = "\
 apps/web: 40 tags restored; 1 already exist and are unchanged; 2 lost, because garbage collection has removed their images
-garbage collection removes deleted tags and their images for good; `zot restore FILE DIRECTORY REPOSITORY` restores them from a backup
+garbage collection removes deleted tags and their images for good; `zot restore CONFIG DIRECTORY REPOSITORY` restores them from a backup
 retention had removed them, and removes nothing there until 1970-01-01 00:00 UTC: correct `storage.retention` before then
 ";
         assert_eq!(draw_restored(&[restored]), expected);

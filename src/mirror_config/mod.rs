@@ -29,7 +29,7 @@ pub(crate) struct MirrorArguments {
     #[arg(value_enum)]
     program: MirrorClient,
     /// The configuration file of the registry.
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "CONFIG")]
     config: PathBuf,
     /// The URL at which clients reach the registry; by default `http.externalUrl`, or this host's
     /// name.

@@ -46,7 +46,7 @@ pub(super) fn with_login(settings: &InitSettings<'_>) -> String {
     let (address, port) = (quoted(&listen.ip().to_string()), listen.port());
     let (tls, extensions) = (tls(&directory, settings), extensions(mirrors));
     format!(
-        r#"# The configuration of a zot registry. `zot verify FILE` checks it, and `zot schema` describes
+        r#"# The configuration of a zot registry. `zot verify CONFIG` checks it, and `zot schema` describes
 # every key. Changes to `auth`, `accessControl`, `projects` and `sync` need no restart.
 # ${{configDir}} is the directory of this file, so you can move or copy that directory.
 

@@ -138,7 +138,7 @@ fn check_is_open(directory: &RegistryDirectory) -> anyhow::Result<()> {
         }
         StoreContent::Registry if !open_access::marker(store.as_ref()).exists() => bail!(
             "`{store}` was served with a configuration file, and may hold images that need a login: \
-             run `zot serve FILE`, or choose another directory with `--dir`"
+             run `zot serve CONFIG`, or choose another directory with `--dir`"
         ),
         StoreContent::Registry | StoreContent::Nothing => Ok(()),
     }

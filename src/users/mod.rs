@@ -27,7 +27,7 @@ pub(crate) enum UserCommand {
     /// Print the names of all users.
     List {
         /// The configuration file of the registry.
-        #[arg(value_name = "FILE")]
+        #[arg(value_name = "CONFIG")]
         config: PathBuf,
     },
     /// Add a user. Creates the htpasswd file if it is missing.
@@ -42,7 +42,7 @@ pub(crate) enum UserCommand {
 #[derive(Debug, Args)]
 pub(crate) struct UserArguments {
     /// The configuration file of the registry.
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "CONFIG")]
     config: PathBuf,
     /// The name of the user.
     name: String,

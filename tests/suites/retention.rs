@@ -155,7 +155,7 @@ async fn a_typing_error_in_a_rule_removes_nothing_and_what_a_person_confirmed_co
     let client = restart_with(&mut sandbox, "policies", policies("^V")).await;
     wait::until("a run is held", async || held(&client).await == 1).await;
     assert_eq!(client.tags("apps/web").await, tags);
-    let warning = "zot retention confirm FILE apps/web";
+    let warning = "zot retention confirm CONFIG apps/web";
     wait::until_logged(warning, || sandbox.logs()).await;
     assert_eq!(sandbox.logs().text().lines().filter(|line| line.contains(warning)).count(), 1);
     let plan = json_output(&sandbox, "retention plan", &["apps/web"]);

@@ -140,7 +140,7 @@ pub(crate) fn vulnerabilities(
         @if !further.is_empty() {
             details.more { summary { "Show " (further.len()) " more" } (table(further, details)) }
         }
-        @if left > 0 { p { (format::number(left as u64)) " more: " code { "zot scan FILE " (image) } " lists them." } }
+        @if left > 0 { p { (format::number(left as u64)) " more: " code { "zot scan CONFIG " (image) } " lists them." } }
     }
 }
 

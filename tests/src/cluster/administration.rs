@@ -157,7 +157,7 @@ impl Cluster {
         );
     }
 
-    /// Runs `zot cluster COMMAND FILE` with these arguments.
+    /// Runs `zot cluster COMMAND CONFIG` with these arguments.
     async fn administer(&self, command: &str, arguments: &[&str]) -> Output {
         let file = self.gateways[0].config_file().to_str().expect("a readable path").to_owned();
         let all = ["cluster", command, &file]

@@ -45,7 +45,7 @@ impl Retention {
             self.change_retention_row(name, noted).await?;
             tracing::warn!(
                 module = "retention", repository = %name, images,
-                "retention holds the removals that a faulty rule causes: correct the rule as its warning says, or run `zot retention confirm FILE {name}`"
+                "retention holds the removals that a faulty rule causes: correct the rule as its warning says, or run `zot retention confirm CONFIG {name}`"
             );
         }
         Ok(true)

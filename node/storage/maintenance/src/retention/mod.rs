@@ -166,7 +166,7 @@ impl Retention {
             let run = zot_timing::rfc3339(begun);
             tracing::info!(
                 target: AUDITED, module = "retention", %run, tags = retained.tags,
-                "removed tags: until their images are collected, `zot tags restore FILE --removed-since {run}` restores them"
+                "removed tags: until their images are collected, `zot tags restore CONFIG --removed-since {run}` restores them"
             );
         }
         failed.map_or(Ok(retained), Err)
