@@ -109,7 +109,7 @@ checks! {
         "correct the cause. The log has each failure";
     BACKUP "backup",
         "`zot restore` cannot bring back what was pushed or changed after the last backup",
-        "run `zot backup FILE DIRECTORY` regularly";
+        "run `zot backup CONFIG DIRECTORY` regularly";
 }
 
 impl HealthCheck {
