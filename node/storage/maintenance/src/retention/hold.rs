@@ -243,7 +243,7 @@ fn warn_of(hold: &RetentionHold, in_force: &RulesInForce, name: &RepositoryName)
     tracing::warn!(
         module = "retention", repository = %name, tags = tags.0, allTags = tags.1, untagged = untagged.0, allUntagged = untagged.1, reason,
         rules = in_force.config_path, %until,
-        "retention would remove most of a repository and waits, because the rules may have a mistake: correct them and restart the registry, or run \
+        "retention would remove most of a repository and waits, because the rules may have a mistake: correct them, or run \
          `zot retention confirm CONFIG {name}`"
     );
 }
