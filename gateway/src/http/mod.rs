@@ -273,9 +273,8 @@ impl Gateway {
             self.fail_delay.hold(access.delay_of(&LoginRejection::Wrong), &self.health).await;
         }
         let answered = answered.map(|mut response| {
-            response
-                .headers_mut()
-                .extend(namespace.map(|registry| (header::OCI_NAMESPACE, header::value(registry))));
+            let echoed = namespace.map(|registry| (header::OCI_NAMESPACE, header::value(registry)));
+            response.headers_mut().extend(echoed);
             response
         });
         auth::with_cookies(answered, cookies)

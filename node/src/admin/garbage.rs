@@ -48,7 +48,7 @@ impl NodeAdministration {
                     .await?;
             }
             for removal in removals {
-                responses.item(&PlannedContent::from(removal)).await?;
+                responses.item(&planned_content(removal)).await?;
             }
         }
         Ok(())
@@ -218,24 +218,21 @@ fn progress(doing: String) -> AdminProgress {
     AdminProgress { doing, ..AdminProgress::default() }
 }
 
-impl From<PlannedRemoval> for PlannedContent {
-    fn from(removal: PlannedRemoval) -> Self {
-        let PlannedRemoval { repository, digest, is_manifest, reason, due_unix_ms, bytes } =
-            removal;
-        let kind = if is_manifest { "manifest" } else { "blob" };
-        let reason = match reason {
-            RemovalReason::Deleted => "deleted",
-            RemovalReason::Untagged => "untagged",
-            RemovalReason::SubjectGone => "its subject is gone",
-            RemovalReason::Unused => "no manifest needs it",
-        };
-        Self {
-            repository: repository.to_string(),
-            digest: digest.to_string(),
-            kind: kind.to_owned(),
-            reason: reason.to_owned(),
-            due_unix_ms,
-            bytes,
-        }
+fn planned_content(removal: PlannedRemoval) -> PlannedContent {
+    let PlannedRemoval { repository, digest, is_manifest, reason, due_unix_ms, bytes } = removal;
+    let kind = if is_manifest { "manifest" } else { "blob" };
+    let reason = match reason {
+        RemovalReason::Deleted => "deleted",
+        RemovalReason::Untagged => "untagged",
+        RemovalReason::SubjectGone => "its subject is gone",
+        RemovalReason::Unused => "no manifest needs it",
+    };
+    PlannedContent {
+        repository: repository.to_string(),
+        digest: digest.to_string(),
+        kind: kind.to_owned(),
+        reason: reason.to_owned(),
+        due_unix_ms,
+        bytes,
     }
 }

@@ -40,26 +40,24 @@ impl NodeAdministration {
             };
             let (_, images) = Scrubber::new(&store.engine).scrub_now(&on_progress).await?;
             for image in images {
-                responses.item(&CheckedImage::from(image)).await?;
+                responses.item(&checked_image(image)).await?;
             }
         }
         Ok(())
     }
 }
 
-impl From<ScrubbedImage> for CheckedImage {
-    fn from(ScrubbedImage { repository, tag, health }: ScrubbedImage) -> Self {
-        let (status, affected_blob, error) = match health {
-            ImageHealth::Good => ("ok", String::new(), String::new()),
-            ImageHealth::Damaged(blob, flaw) => ("affected", blob.hex(), flaw.to_string()),
-            ImageHealth::Unreadable(blob, reason) => ("unreadable", blob.hex(), reason),
-        };
-        Self {
-            image_name: repository.to_string(),
-            tag,
-            status: status.to_owned(),
-            affected_blob,
-            error,
-        }
+fn checked_image(ScrubbedImage { repository, tag, health }: ScrubbedImage) -> CheckedImage {
+    let (status, affected_blob, error) = match health {
+        ImageHealth::Good => ("ok", String::new(), String::new()),
+        ImageHealth::Damaged(blob, flaw) => ("affected", blob.hex(), flaw.to_string()),
+        ImageHealth::Unreadable(blob, reason) => ("unreadable", blob.hex(), reason),
+    };
+    CheckedImage {
+        image_name: repository.to_string(),
+        tag,
+        status: status.to_owned(),
+        affected_blob,
+        error,
     }
 }

@@ -50,6 +50,7 @@ pub(crate) fn claim(
         | AccessRequirement::Search
         | AccessRequirement::Administrator
         | AccessRequirement::Metrics
+        | AccessRequirement::AdminPolicy(_)
         | AccessRequirement::NoSuchMethod => return None,
     };
     Some(SealedClaim::new(sealer.seal(permit.who.subject.name(), grants)))
