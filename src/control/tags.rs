@@ -202,19 +202,23 @@ retention had removed them, and removes nothing there until 1970-01-01 00:00 UTC
 
     #[test]
     fn a_history_says_who_changed_a_tag_and_when() {
+        let digest = Digest::sha256(b"");
         let past = PastTag {
-            tag: "v1".to_owned(),
-            digest: "sha256:12".to_owned(),
+            tag: "v1".parse().unwrap(),
+            digest,
             pushed_unix_ms: 0,
             pushed_by: "alice".to_owned(),
             replaced_unix_ms: 60_000,
             replaced_by: String::new(),
             was_deleted: true,
         };
-        let expected = "\
-TAG  POINTED TO  PUSHED              UNTIL
-v1   sha256:12   3 min ago by alice  deleted 2 min ago
-";
+        let expected = format!(
+            "\
+TAG  {:71}  PUSHED              UNTIL
+v1   {digest}  3 min ago by alice  deleted 2 min ago
+",
+            "POINTED TO"
+        );
         assert_eq!(draw(&[past], UNIX_EPOCH + Duration::from_secs(180)), expected);
     }
 }
