@@ -19,9 +19,14 @@ const PACKET_BYTES: usize = 16 << 10;
 /// Pushes a blob of so many pieces without holding it in memory, and returns its digest.
 pub async fn push(client: &Client, repository: &str, seed: u64, pieces: u64) -> String {
     let piece = Bytes::from(content::bytes(seed, PIECE_BYTES));
-    let mut hash = content::Sha256::default();
-    (0..pieces).for_each(|_| hash.update(&piece));
-    let digest = hash.digest();
+    let hashed = piece.clone();
+    // On this thread, hashing would hold up other pushes until the registry closes their connections.
+    let hashing = tokio::task::spawn_blocking(move || {
+        let mut hash = content::Sha256::default();
+        (0..pieces).for_each(|_| hash.update(&hashed));
+        hash.digest()
+    });
+    let digest = hashing.await.expect("hashing does not panic");
     loop {
         let upload = client.start_upload(repository).await;
         let piece = piece.clone();

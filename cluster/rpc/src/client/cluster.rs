@@ -20,7 +20,7 @@ use crate::{
     convert::{WireForm, parse_state, parse_view},
     proof::RequestProver,
     server::VIEW_REPEATED_EVERY,
-    status::{RpcResult, plane_error, plane_overdue},
+    status::{RpcResult, is_unknown_method, plane_error, plane_overdue},
 };
 
 /// How long a call without a stream may take.
@@ -167,7 +167,16 @@ impl ClusterClient {
         let content = serde_json::json!(call).to_string().into();
         let request = self.prover.request(v1::RunOperationRequest { content });
         let mut client = self.client.clone();
-        let lines = self.await_response(client.run_operation(request)).await?;
+        let started = timeout(DEADLINE, client.run_operation(request)).await;
+        let lines = match started.map_err(|_| plane_overdue(DEADLINE))? {
+            Ok(response) => response.into_inner(),
+            Err(refusal) if is_unknown_method(&refusal) => {
+                let reason =
+                    "it runs an earlier release, which does not know this request: upgrade it";
+                return Err(PlaneError::Refused { reason: reason.to_owned() });
+            }
+            Err(refusal) => return Err(plane_error(&refusal)),
+        };
         let messages = stream::unfold(Some(lines), |lines| async move {
             let mut lines = lines?;
             let message = next_message(&mut lines).await;

@@ -283,10 +283,6 @@ pub(crate) fn plane_error(status: &Refusal) -> PlaneError {
         Code::FailedPrecondition if !is_of_the_way(status) => {
             PlaneError::Refused { reason: status.message().to_owned() }
         }
-        Code::Unimplemented => PlaneError::Refused {
-            reason: "it runs an earlier release, which does not know this request: upgrade it"
-                .into(),
-        },
         _ if is_of_start(status) => {
             PlaneError::Unavailable(Box::new(StartingNode { doing: status.message().to_owned() }))
         }
