@@ -185,5 +185,7 @@ async fn with_shared_storage_everything_is_reported_once_and_nodes_can_be_draine
         assert_eq!(laptop.json("cluster drain node-1"), json!({"node": "node-1"}));
         assert_eq!(laptop.json("cluster undrain node-1"), json!({"node": "node-1"}));
     };
-    run_commands(Shape::Cluster, settings().shared(), drain).await;
+    let downloads = tempfile::tempdir().unwrap();
+    let settings = settings().shared().set("/extensions/sync/downloadDir", json!(downloads.path()));
+    run_commands(Shape::Cluster, settings, drain).await;
 }

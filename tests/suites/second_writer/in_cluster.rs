@@ -47,7 +47,8 @@ async fn a_node_on_a_copy_of_the_database_or_of_both_stores_stays_out() {
     let builder = Cluster::builder().shared(&endpoints).sized(1, 3);
     let mut cluster =
         builder.tolerate_errors(OTHER_DATABASE).tolerate_errors(copied_bucket).start().await;
-    let (old, other_s3) = tokio::join!(copy_of(&server), S3::start());
+    // The node may adopt images into the first copy before it notices the others.
+    let (old, empty, other_s3) = tokio::join!(copy_of(&server), copy_of(&server), S3::start());
     other_s3.create_bucket(BUCKET);
     let client = cluster.gateway(0).client().patient();
     for repository in repositories("team") {
@@ -59,7 +60,8 @@ async fn a_node_on_a_copy_of_the_database_or_of_both_stores_stays_out() {
     assert_ends_with(&mut cluster, OTHER_DATABASE).await;
     assert_verify_fails_with(|| cluster.nodes()[CHANGED].run("verify", &[]), OTHER_DATABASE).await;
     // Now its stores fit each other, have the right names, and nobody else uses them.
-    restart_with(&mut cluster, CHANGED, &[(bucket, other_s3.endpoint().into())]).await;
+    let copies = [(url, empty.url("postgres").into()), (bucket, other_s3.endpoint().into())];
+    restart_with(&mut cluster, CHANGED, &copies).await;
     assert_ends_with(&mut cluster, copied_bucket).await;
 
     let right = [(url, server.url("postgres").into()), (bucket, endpoints.s3.clone().into())];
