@@ -30,6 +30,10 @@ pub(crate) struct TargetArguments {
 /// can be a configuration file, so that a misspelt file does not send a command to another registry.
 pub(crate) fn is_remote(arguments: &[OsString], has_registry_variable: bool) -> bool {
     let words: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
+    // The help shows both forms.
+    if words.iter().any(|word| word == "--help" || word == "-h") {
+        return false;
+    }
     let mut others = words
         .windows(2)
         .filter(|pair| pair[0] != "--ca-file" && pair[0] != "--bundle")
@@ -83,6 +87,7 @@ mod tests {
         // A directory is no configuration file.
         assert!(remote("zot retention plan gateway", true));
         assert!(!remote("zot retention plan app", false));
+        assert!(!remote("zot retention plan --help", true));
         assert!(!remote("zot retention confirm missing.yaml", true));
         assert!(!remote("zot retention confirm Cargo.lock", true));
         assert!(!remote("zot retention confirm /dev/null", true));
