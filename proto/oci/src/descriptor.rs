@@ -58,8 +58,6 @@ impl io::Write for ByteCounter {
     }
 }
 
-
-
 /// Reads `null` as an empty collection, because Go's encoder writes it for one.
 pub(crate) fn null_is_empty<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(
     deserializer: D,

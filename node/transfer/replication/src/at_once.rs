@@ -12,9 +12,7 @@ use tokio::time::timeout;
 use zot_config::extensions::{PullAtOnce, ReplicationAction};
 use zot_contract::{BlobBody, ManifestInfo, StoredManifest};
 use zot_graph::GraphManifest;
-use zot_oci::{
-    ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName,
-};
+use zot_oci::{ByteRange, Descriptor, Digest, ManifestReference, MediaType, RepositoryName};
 use zot_registry_client::PeerError;
 use zot_storage::KnownChange;
 

@@ -139,8 +139,19 @@ impl From<KnownChange> for ChangeEntry {
 impl ChangeEntry {
     /// Returns the change, unless no site can have made it.
     pub(super) fn checked(self, now_unix_ms: u64) -> Result<KnownChange, FailedChange> {
-        let Self { reference, digest, subject, time, is_estimated, site, replaced, user, made_unix_ms, .. } = self;
-        
+        let Self {
+            reference,
+            digest,
+            subject,
+            time,
+            is_estimated,
+            site,
+            replaced,
+            user,
+            made_unix_ms,
+            ..
+        } = self;
+
         let is_long = |name: &String| name.len() > NAME_BYTES_MAX;
         let fault = match &reference {
             ManifestReference::Digest(own) if digest.is_some_and(|digest| digest != *own) => {
@@ -162,7 +173,7 @@ impl ChangeEntry {
                 reason: format!("the change is invalid: {fault}"),
             });
         }
-        
+
         Ok(KnownChange {
             change: StampedChange {
                 reference,

@@ -240,9 +240,7 @@ impl PeerProgress {
             Err(PeerError::Unreachable { .. }) => return,
             Err(error) => Some(error.to_string()),
             Ok([]) => None,
-            Ok([FailedChange { reference, reason }, ..]) => {
-                Some(format!("{reference}: {reason}"))
-            }
+            Ok([FailedChange { reference, reason }, ..]) => Some(format!("{reference}: {reason}")),
         };
         let repositories = &mut self.noted.lock().repositories;
         if repositories.len() >= REPOSITORIES_MAX && !repositories.contains_key(repository) {

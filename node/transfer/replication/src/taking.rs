@@ -93,8 +93,7 @@ impl RepositoryTaking<'_> {
     async fn run(&mut self, references: Option<&[ManifestReference]>) -> Result<(), PeerError> {
         match references {
             Some(references) => {
-                let request =
-                    SiteRequest::Read(references.to_vec());
+                let request = SiteRequest::Read(references.to_vec());
                 let page = self.replicator.read_at(self.site, self.repository, request).await?;
                 self.take_page(page).await?;
             }
