@@ -108,7 +108,7 @@ checks! {
         "its work is left undone, and the job is retried",
         "correct the cause. The log has each failure";
     BACKUP "backup",
-        "`zot restore` cannot bring back what was pushed or changed after the last backup",
+        "whatever was pushed or changed after the last backup cannot be restored",
         "run `zot backup CONFIG DIRECTORY` regularly";
 }
 
