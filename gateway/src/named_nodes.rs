@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::Context as _;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use zot_admin::Diagnosis;
+use zot_admin::HealthDiagnosis;
 use zot_cluster::{ClaimSealer, GrantedRights, HashKey};
 use zot_config::{Config, ConfigProblem, KeyPath, cluster::ClusterConfig};
 use zot_contract::{Catalog as _, PageRequest, Registry, RegistryError};
@@ -129,7 +129,7 @@ pub async fn reach_cluster(
 /// # Errors
 /// The configuration names files that cannot be read.
 #[boxed]
-pub async fn diagnose_cluster(cluster: &ClusterConfig) -> anyhow::Result<Diagnosis> {
+pub async fn diagnose_cluster(cluster: &ClusterConfig) -> anyhow::Result<HealthDiagnosis> {
     let dialer = dialer(cluster)?.proving(claim_keys(cluster)?);
     let mut addresses = cluster.node_addresses();
     // All configured nodes may have been replaced since the file was written.
@@ -137,7 +137,7 @@ pub async fn diagnose_cluster(cluster: &ClusterConfig) -> anyhow::Result<Diagnos
         addresses.extend(remembered);
     }
     let responses = survey_nodes(&dialer, addresses).await;
-    Ok(Diagnosis::of_cluster(&responses, None))
+    Ok(HealthDiagnosis::of_cluster(&responses, None))
 }
 
 /// Makes connections to the nodes of a configuration, without proofs.

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use futures::{future::BoxFuture, stream::BoxStream};
-use zot_admin::Administration;
+use zot_admin::AdminExecutor;
 use zot_contract::{Registry, RegistryChanges};
 use zot_pages::StorageOverview;
 
@@ -23,7 +23,7 @@ pub struct ServedRegistry {
     /// Describes the processes that store its images.
     pub storage_overview: StorageOverviewSource,
     /// Executes administrative operations on these processes.
-    pub nodes: Arc<dyn Administration>,
+    pub nodes: Arc<dyn AdminExecutor>,
     /// The cluster of these processes, if there is one.
     pub cluster: Option<ClusterRegistry>,
 }

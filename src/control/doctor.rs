@@ -12,7 +12,9 @@ use std::{
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use serde_json::{Value, json};
-use zot_admin::{AdminEvent, AdminOperation, Diagnosis, Finding, HealthCheck, ProcessReport};
+use zot_admin::{
+    AdminEvent, AdminOperation, HealthCheck, HealthDiagnosis, HealthFinding, ProcessReport,
+};
 use zot_config::Config;
 use zot_process::{certificate_findings, output, table::align};
 use zot_project_commands::{ApiClient, ConnectionArguments};
@@ -43,8 +45,8 @@ pub(crate) fn run(arguments: &DoctorArguments) -> ExitCode {
         None => diagnose_remotely(connection, arguments.bundle.is_some()).unwrap_or_else(unchecked),
     };
     let bundled = arguments.bundle.as_deref().map_or(Ok(()), |file| write_bundle(file, &diagnosis));
-    let is_healthy = !diagnosis.findings.iter().any(Finding::is_problem);
-    let result = json!(Diagnosis { configuration: None, ..diagnosis });
+    let is_healthy = !diagnosis.findings.iter().any(HealthFinding::is_problem);
+    let result = json!(HealthDiagnosis { configuration: None, ..diagnosis });
     match print(result, connection.json).and(bundled) {
         Ok(()) if is_healthy => ExitCode::SUCCESS,
         Ok(()) => ExitCode::FAILURE,
@@ -52,11 +54,11 @@ pub(crate) fn run(arguments: &DoctorArguments) -> ExitCode {
     }
 }
 
-fn unchecked(error: anyhow::Error) -> Diagnosis {
-    Diagnosis::unchecked(&chain(error.as_ref()).to_string())
+fn unchecked(error: anyhow::Error) -> HealthDiagnosis {
+    HealthDiagnosis::unchecked(&chain(error.as_ref()).to_string())
 }
 
-fn diagnose_with_file(path: &Path) -> Diagnosis {
+fn diagnose_with_file(path: &Path) -> HealthDiagnosis {
     let config = match Config::load(path) {
         Ok(loaded) => loaded.config,
         Err(error) => {
@@ -66,25 +68,27 @@ fn diagnose_with_file(path: &Path) -> Diagnosis {
                 HealthCheck::CONFIG.problem("", &cause),
                 HealthCheck::UNCHECKED.problem("", skipped),
             ];
-            return Diagnosis::new(Vec::new(), findings);
+            return HealthDiagnosis::new(Vec::new(), findings);
         }
     };
     let diagnosed = in_time(async {
         match &config.cluster {
             Some(cluster) => zot_gateway::diagnose_cluster(cluster).await,
-            None => Ok(Diagnosis::new(zot_node::admin::report_health(&config).await?, Vec::new())),
+            None => {
+                Ok(HealthDiagnosis::new(zot_node::admin::report_health(&config).await?, Vec::new()))
+            }
         }
     });
     let mut diagnosis = diagnosed.unwrap_or_else(unchecked);
     // An expired certificate may be the reason why nobody responds.
     diagnosis.add_findings(certificate_findings(&config));
-    Diagnosis { configuration: Some(json!(config)), ..diagnosis }
+    HealthDiagnosis { configuration: Some(json!(config)), ..diagnosis }
 }
 
 fn diagnose_remotely(
     connection: &ConnectionArguments,
     is_bundle: bool,
-) -> anyhow::Result<Diagnosis> {
+) -> anyhow::Result<HealthDiagnosis> {
     let client = ApiClient::connect(connection)?;
     let operation = if is_bundle {
         AdminOperation::DiagnoseWithConfiguration
@@ -111,7 +115,7 @@ fn in_time<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T
 }
 
 /// Overwrites nothing, because the configuration file is easily named by mistake.
-fn write_bundle(file: &Path, diagnosis: &Diagnosis) -> anyhow::Result<()> {
+fn write_bundle(file: &Path, diagnosis: &HealthDiagnosis) -> anyhow::Result<()> {
     let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
     let text = format!("{:#}\n", json!(diagnosis));
     let written = created.and_then(|mut created| created.write_all(text.as_bytes()));
@@ -127,10 +131,11 @@ fn print(result: Value, is_json: bool) -> anyhow::Result<()> {
     written.context("write the result")
 }
 
-fn draw(diagnosis: &Diagnosis) -> String {
+fn draw(diagnosis: &HealthDiagnosis) -> String {
     let mut text = draw_processes(&diagnosis.processes);
     for finding in &diagnosis.findings {
-        let Finding { check, severity, processes, cause, consequence, next_step, .. } = finding;
+        let HealthFinding { check, severity, processes, cause, consequence, next_step, .. } =
+            finding;
         text += &format!("{} [{check}]: {cause}\n", severity.name());
         if !processes.is_empty() && diagnosis.processes.len() > 1 {
             text += &format!("  on:     {}\n", processes.join(", "));

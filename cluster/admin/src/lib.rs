@@ -7,7 +7,7 @@
 //! | `operations.rs` | the table of operations; start here |
 //! | `declare.rs` | the macro behind the table, and the meaning of its columns |
 //! | `records/` | the parameters and results |
-//! | `service.rs` | [`Administration`], which executes operations |
+//! | `service.rs` | [`AdminExecutor`], which executes operations |
 //! | `responses.rs` | the messages of a running operation |
 //! | `merge.rs` | combines the results of several nodes |
 //! | `doctor/` | the checks of `zot doctor`, and the comparison of processes |
@@ -36,4 +36,4 @@ pub use responses::{
     SILENCE_MAX, collect_items, failure, start_operation,
 };
 pub use schema::JsonSchema;
-pub use service::{AdminCall, Administration};
+pub use service::{AdminCall, AdminExecutor};

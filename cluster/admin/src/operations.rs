@@ -127,11 +127,11 @@ operations! {
 
         /// Checks the health of all gateways and nodes, and says what to do.
         Diagnose
-        => Diagnosis, GET "/admin/doctor", Read, Gateway;
+        => HealthDiagnosis, GET "/admin/doctor", Read, Gateway;
 
         /// Checks the health, and adds the gateway's configuration without its secrets.
         DiagnoseWithConfiguration
-        => Diagnosis, GET "/admin/doctor/bundle", Read, Gateway;
+        => HealthDiagnosis, GET "/admin/doctor/bundle", Read, Gateway;
 
         /// Reports the nodes of the cluster, its leader and its background jobs.
         ShowCluster

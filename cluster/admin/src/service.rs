@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{operations::AdminOperation, responses::AdminStream};
 
 /// Executes operations: a node, a cluster, or a gateway. The caller has checked the permissions.
-pub trait Administration: Send + Sync {
+pub trait AdminExecutor: Send + Sync {
     /// Starts an operation. Dropping the stream cancels it.
     fn execute(&self, call: AdminCall) -> AdminStream;
 }

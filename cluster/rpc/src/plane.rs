@@ -5,7 +5,7 @@ use std::{future, net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream, stream::BoxStream};
 use tokio::sync::watch;
-use zot_admin::Administration;
+use zot_admin::AdminExecutor;
 use zot_cluster::{
     AuditedChange, BackgroundActivity, ClusterCall, ClusterState, ClusterView, ContentLossPolicy,
     NodeId, UntrustedCaller,
@@ -47,7 +47,7 @@ pub trait ClusterPlane: Send + Sync + 'static {
     async fn activity(&self) -> BackgroundActivity;
 
     /// Returns what executes administrative operations on this node.
-    fn administration(&self) -> Option<&dyn Administration> {
+    fn administration(&self) -> Option<&dyn AdminExecutor> {
         None
     }
 

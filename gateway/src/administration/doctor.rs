@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
-use zot_admin::{AdminOperation, Administration, Diagnosis, ProcessReport, collect_items};
+use zot_admin::{AdminExecutor, AdminOperation, HealthDiagnosis, ProcessReport, collect_items};
 use zot_config::cluster::ClusterConfig;
 use zot_macros::boxed;
 use zot_metrics::Gauges;
@@ -31,12 +31,12 @@ static FINDINGS: Gauges<2> = Gauges::new(
 pub(crate) struct GatewayDoctor {
     /// The port at which this gateway serves clients.
     port: u16,
-    nodes: Arc<dyn Administration>,
+    nodes: Arc<dyn AdminExecutor>,
     cluster: Option<ClusterRegistry>,
     /// The nodes that the configuration names.
     seeds: Vec<String>,
     /// Callers share a diagnosis, so that their number needs no limit.
-    running: DeduplicatedTasks<(), Diagnosis>,
+    running: DeduplicatedTasks<(), HealthDiagnosis>,
 }
 
 impl GatewayDoctor {
@@ -44,7 +44,7 @@ impl GatewayDoctor {
     pub(crate) fn start(
         process: &ServerProcess,
         port: u16,
-        nodes: Arc<dyn Administration>,
+        nodes: Arc<dyn AdminExecutor>,
         cluster: Option<ClusterRegistry>,
     ) -> Arc<Self> {
         let ServerProcess { config, tasks, .. } = process;
@@ -71,7 +71,7 @@ impl GatewayDoctor {
 
     /// Examines all processes, and updates the metric.
     #[boxed]
-    pub(super) async fn diagnose(self: Arc<Self>) -> Diagnosis {
+    pub(super) async fn diagnose(self: Arc<Self>) -> HealthDiagnosis {
         let doctor = Arc::clone(&self);
         let running = self.running.begin((), async move {
             let diagnosis = doctor.examine().await;
@@ -81,23 +81,26 @@ impl GatewayDoctor {
             }
             diagnosis
         });
-        running.result().await.unwrap_or_else(|| Diagnosis::unchecked("the gateway is stopping"))
+        running
+            .result()
+            .await
+            .unwrap_or_else(|| HealthDiagnosis::unchecked("the gateway is stopping"))
     }
 
-    async fn examine(&self) -> Diagnosis {
+    async fn examine(&self) -> HealthDiagnosis {
         if let Some(cluster) = &self.cluster {
             let mut addresses = self.seeds.clone();
             for member in cluster.view().map(|view| view.members).unwrap_or_default() {
                 addresses.push(member.address);
             }
             let responses = survey_nodes(cluster.dialer(), addresses).await;
-            return Diagnosis::of_cluster(&responses, Some(self.own_report()));
+            return HealthDiagnosis::of_cluster(&responses, Some(self.own_report()));
         }
         let messages = self.nodes.execute(AdminOperation::ReportHealth.into());
         match timeout(SURVEYED_WITHIN, collect_items(messages)).await {
-            Ok(Ok(reports)) => Diagnosis::new(reports, Vec::new()),
-            Ok(Err(reason)) => Diagnosis::unchecked(&reason),
-            Err(_) => Diagnosis::unchecked("the storage does not respond"),
+            Ok(Ok(reports)) => HealthDiagnosis::new(reports, Vec::new()),
+            Ok(Err(reason)) => HealthDiagnosis::unchecked(&reason),
+            Err(_) => HealthDiagnosis::unchecked("the storage does not respond"),
         }
     }
 

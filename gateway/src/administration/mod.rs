@@ -13,7 +13,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, watch};
 use zot_admin::{
-    AdminCall, AdminEvent, AdminOperation, AdminStream, Administration, OperationTarget, failure,
+    AdminCall, AdminEvent, AdminExecutor, AdminOperation, AdminStream, OperationTarget, failure,
     start_operation,
 };
 use zot_config::Config;
@@ -31,7 +31,7 @@ const OPERATIONS_MAX: usize = 16;
 pub(crate) struct GatewayAdministration {
     configurations: watch::Receiver<Arc<Config>>,
     registry: Arc<dyn Registry>,
-    nodes: Arc<dyn Administration>,
+    nodes: Arc<dyn AdminExecutor>,
     doctor: Arc<GatewayDoctor>,
     running: Arc<Semaphore>,
 }
@@ -40,7 +40,7 @@ impl GatewayAdministration {
     pub(crate) fn new(
         configurations: watch::Receiver<Arc<Config>>,
         registry: Arc<dyn Registry>,
-        nodes: Arc<dyn Administration>,
+        nodes: Arc<dyn AdminExecutor>,
         doctor: Arc<GatewayDoctor>,
     ) -> Self {
         Self {
@@ -92,7 +92,7 @@ impl GatewayAdministration {
     }
 }
 
-impl Administration for GatewayAdministration {
+impl AdminExecutor for GatewayAdministration {
     fn execute(&self, call: AdminCall) -> AdminStream {
         // The doctor is needed most when operations hang.
         let is_bundle = call.operation == AdminOperation::DiagnoseWithConfiguration;

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, StreamExt as _, future::join_all};
 use serde_json::Value;
 use tokio::time::timeout;
 use zot_admin::{
-    AdminCall, AdminEvent, AdminMessage, AdminResponses, AdminStream, Administration,
+    AdminCall, AdminEvent, AdminExecutor, AdminMessage, AdminResponses, AdminStream,
     OperationTarget, SILENCE_MAX, start_operation,
 };
 use zot_cluster::{ClusterView, Member, MemberStorage, RepositoryPlacement};
@@ -20,7 +20,7 @@ use super::ClusterRegistry;
 /// How long a node may take to respond before another one gets the operation.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Administration for ClusterRegistry {
+impl AdminExecutor for ClusterRegistry {
     fn execute(&self, call: AdminCall) -> AdminStream {
         let cluster = self.clone();
         start_operation(|responses| {
@@ -71,7 +71,7 @@ async fn run(
     }
     let view = placement.view();
     let merger = call.operation.merger();
-    let relay = Relay { dialer, view, call, responses, keeps_items: merger.is_some() };
+    let relay = OperationRelay { dialer, view, call, responses, keeps_items: merger.is_some() };
     let mut running = Vec::new();
     for candidates in &runs {
         running.push(relay.run(candidates, runs.len() > 1));
@@ -108,7 +108,7 @@ fn describe(failures: &[NodeFailure]) -> String {
 }
 
 /// Passes the messages of nodes on to the caller of an operation.
-struct Relay<'a> {
+struct OperationRelay<'a> {
     dialer: &'a NodeDialer,
     view: &'a ClusterView,
     call: &'a AdminCall,
@@ -117,7 +117,7 @@ struct Relay<'a> {
     keeps_items: bool,
 }
 
-impl Relay<'_> {
+impl OperationRelay<'_> {
     /// Runs the operation on one of the candidates. Returns the items that it kept.
     async fn run(
         &self,

@@ -22,7 +22,7 @@ use hyper_util::{
 };
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use zot_admin::{AdminCall, AdminStream, Administration, start_operation};
+use zot_admin::{AdminCall, AdminExecutor, AdminStream, start_operation};
 use zot_auth::{AuthService, rate::RateLimits};
 use zot_config::http::RateLimit;
 use zot_contract::{MemoryRegistry, Registry};
@@ -234,7 +234,7 @@ pub(crate) fn image(config: &Digest, fields: &str) -> String {
 /// Responds to an operation with its call.
 struct EchoAdministration;
 
-impl Administration for EchoAdministration {
+impl AdminExecutor for EchoAdministration {
     fn execute(&self, call: AdminCall) -> AdminStream {
         start_operation(|responses| Box::pin(async move { responses.item(&call).await }))
     }

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use futures::FutureExt as _;
 use zot_admin::{
-    AdminCall, AdminOperation, AdminResponses, AdminStream, Administration, start_operation,
+    AdminCall, AdminExecutor, AdminOperation, AdminResponses, AdminStream, start_operation,
 };
 use zot_contract::BoxError;
 use zot_oci::RepositoryName;
@@ -118,7 +118,7 @@ impl NodeAdministration {
     }
 }
 
-impl Administration for NodeAdministration {
+impl AdminExecutor for NodeAdministration {
     fn execute(&self, call: AdminCall) -> AdminStream {
         start_operation(|responses| self.clone().run(call, responses).boxed())
     }

@@ -8,7 +8,7 @@ use tokio::{
     net::{UnixStream, unix::OwnedWriteHalf},
     sync::Semaphore,
 };
-use zot_admin::{AdminOperation, Administration as _};
+use zot_admin::{AdminExecutor as _, AdminOperation};
 use zot_config::Config;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 

@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
-use zot_admin::Administration;
+use zot_admin::AdminExecutor;
 use zot_cluster::{
     AuditedChange, BackgroundActivity, ClaimKeys, ClusterCall, ClusterState, ClusterView,
     ContentLossPolicy, NodeId, UntrustedCaller,
@@ -135,7 +135,7 @@ impl ClusterPlane for ConsensusPlane {
         BackgroundActivity { changes: self.audited.lock().clone(), ..activity }
     }
 
-    fn administration(&self) -> Option<&dyn Administration> {
+    fn administration(&self) -> Option<&dyn AdminExecutor> {
         self.node.as_ref().map(|(_, administration)| administration as _)
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use zot_cluster::{JobRun, LimitedSpace};
 use zot_timing::readable;
 
-use crate::records::{Finding, FindingSeverity};
+use crate::records::{FindingSeverity, HealthFinding};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -114,17 +114,17 @@ checks! {
 
 impl HealthCheck {
     /// Returns a problem. The cause is a sentence without a full stop, with names in backticks.
-    pub fn problem(self, subject: &str, cause: &str) -> Finding {
+    pub fn problem(self, subject: &str, cause: &str) -> HealthFinding {
         self.finding(true, subject, cause)
     }
 
     /// Returns a warning.
-    pub fn warning(self, subject: &str, cause: &str) -> Finding {
+    pub fn warning(self, subject: &str, cause: &str) -> HealthFinding {
         self.finding(false, subject, cause)
     }
 
-    pub(super) fn finding(self, is_problem: bool, subject: &str, cause: &str) -> Finding {
-        Finding {
+    pub(super) fn finding(self, is_problem: bool, subject: &str, cause: &str) -> HealthFinding {
+        HealthFinding {
             check: self.id.to_owned(),
             severity: if is_problem { FindingSeverity::Problem } else { FindingSeverity::Warning },
             subject: subject.to_owned(),
@@ -137,7 +137,7 @@ impl HealthCheck {
     }
 }
 
-impl Finding {
+impl HealthFinding {
     /// Judges the certificate of a setting. A short-lived one is due only in the last quarter of its
     /// life, because its issuer renews it before that.
     pub fn of_certificate(

@@ -8,7 +8,7 @@ use std::{
 use zot_timing::readable;
 
 use super::checks::HealthCheck;
-use crate::records::{Diagnosis, Finding, ProcessReport};
+use crate::records::{HealthDiagnosis, HealthFinding, ProcessReport};
 
 /// The age from which the report of a gateway no longer counts. It has missed three by then.
 const REPORT_AGE_MAX_MS: u64 = 35_000;
@@ -17,9 +17,9 @@ const GATEWAY_GONE_AFTER_MS: u64 = 120_000;
 /// How far a clock may be from the others. A report takes a part of that to arrive.
 const CLOCK_SKEW_MAX_MS: u64 = 5_000;
 
-impl Diagnosis {
+impl HealthDiagnosis {
     /// Judges the reports of all processes, and adds that to other `findings`.
-    pub fn new(processes: Vec<ProcessReport>, mut findings: Vec<Finding>) -> Self {
+    pub fn new(processes: Vec<ProcessReport>, mut findings: Vec<HealthFinding>) -> Self {
         let (mut processes, silent): (Vec<_>, Vec<_>) =
             processes.into_iter().partition(|process| process.age_ms <= REPORT_AGE_MAX_MS);
         judge_gateways(&processes, &silent, &mut findings);
@@ -28,7 +28,7 @@ impl Diagnosis {
         compare_clocks(&processes, &mut findings);
         for process in &mut processes {
             for finding in std::mem::take(&mut process.findings) {
-                findings.push(Finding { processes: vec![process.name.clone()], ..finding });
+                findings.push(HealthFinding { processes: vec![process.name.clone()], ..finding });
             }
         }
         let mut diagnosis = Self { processes, ..Self::default() };
@@ -42,9 +42,9 @@ impl Diagnosis {
     }
 
     /// Adds findings. Equal ones of several processes become one.
-    pub fn add_findings(&mut self, findings: Vec<Finding>) {
+    pub fn add_findings(&mut self, findings: Vec<HealthFinding>) {
         for finding in findings {
-            let is_same = |known: &Finding| {
+            let is_same = |known: &HealthFinding| {
                 known.severity == finding.severity
                     && known.check == finding.check
                     && known.cause == finding.cause
@@ -62,7 +62,7 @@ impl Diagnosis {
 fn judge_gateways(
     reporting: &[ProcessReport],
     silent: &[ProcessReport],
-    findings: &mut Vec<Finding>,
+    findings: &mut Vec<HealthFinding>,
 ) {
     let has_only_nodes = !reporting.is_empty() && reporting.iter().all(|it| it.role == "node");
     let named = silent.iter().filter(|it| has_only_nodes || it.age_ms <= GATEWAY_GONE_AFTER_MS);
@@ -77,7 +77,7 @@ fn judge_gateways(
     }
 }
 
-fn compare_settings(processes: &[ProcessReport], findings: &mut Vec<Finding>) {
+fn compare_settings(processes: &[ProcessReport], findings: &mut Vec<HealthFinding>) {
     let versions = describe_differences(processes, &|process| Some(process.version.clone()));
     let keys: BTreeSet<&String> = processes.iter().flat_map(|it| it.sections.keys()).collect();
     for key in keys {
@@ -111,7 +111,7 @@ fn describe_differences(
 }
 
 /// Compares each clock with the median, because that of the examining host may be the wrong one.
-fn compare_clocks(processes: &[ProcessReport], findings: &mut Vec<Finding>) {
+fn compare_clocks(processes: &[ProcessReport], findings: &mut Vec<HealthFinding>) {
     let mut clocks: Vec<i64> = processes.iter().map(|process| process.clock_ahead_ms).collect();
     clocks.sort_unstable();
     let Some(&median) = clocks.get(clocks.len() / 2) else { return };

@@ -1,5 +1,5 @@
 //! The judgement of `zot doctor`, without any I/O. Each process reports the findings that it can make
-//! by itself, and a [`Diagnosis`](crate::Diagnosis) adds those that come from comparing processes.
+//! by itself, and a [`HealthDiagnosis`](crate::HealthDiagnosis) adds those that come from comparing processes.
 
 mod checks;
 mod diagnosis;

@@ -6,7 +6,7 @@
 use zot_cluster::{ClusterState, ClusterView, Member, MemberState};
 
 use super::checks::HealthCheck;
-use crate::records::{Diagnosis, Finding, ProcessReport};
+use crate::records::{HealthDiagnosis, HealthFinding, ProcessReport};
 
 /// For how long after the start of a node an election is no problem.
 const ELECTED_WITHIN_MS: u64 = 15_000;
@@ -64,7 +64,7 @@ impl NodeResponse {
     }
 }
 
-impl Diagnosis {
+impl HealthDiagnosis {
     /// Judges a cluster. `gateway` is the report of the gateway that asked the nodes, if one did.
     pub fn of_cluster(responses: &[NodeResponse], gateway: Option<ProcessReport>) -> Self {
         let view = newest_view(responses);
@@ -125,7 +125,7 @@ fn distinct_processes(
     distinct
 }
 
-fn judge_members(responses: &[NodeResponse], view: &ClusterView) -> Vec<Finding> {
+fn judge_members(responses: &[NodeResponse], view: &ClusterView) -> Vec<HealthFinding> {
     let reports: Vec<&ProcessReport> =
         responses.iter().filter_map(NodeResponse::own_report).collect();
     // Nodes of an older release do not announce their stop.
@@ -170,7 +170,7 @@ fn judge_quorum(
     view: &ClusterView,
     running: usize,
     is_settling: bool,
-) -> Option<Finding> {
+) -> Option<HealthFinding> {
     let mut states = responses.iter().filter_map(|response| response.state.as_ref());
     if states.any(|state| state.leader.is_some() && !state.view.is_of_another_cluster(view)) {
         return None;
@@ -181,7 +181,7 @@ fn judge_quorum(
 }
 
 /// Judges a running node that is no member. A configuration may still name nodes that are gone.
-fn judge_outsider(response: &NodeResponse, view: &ClusterView) -> Option<Finding> {
+fn judge_outsider(response: &NodeResponse, view: &ClusterView) -> Option<HealthFinding> {
     let address = &response.address;
     if response.state.as_ref().is_some_and(|state| state.view.is_of_another_cluster(view)) {
         let cause = format!("`{address}` belongs to another cluster");

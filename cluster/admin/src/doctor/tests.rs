@@ -5,7 +5,7 @@ use zot_cluster::{
 };
 
 use super::{HealthCheck, MissingReport, NodeResponse};
-use crate::records::{Diagnosis, Finding, ProcessReport};
+use crate::records::{HealthDiagnosis, HealthFinding, ProcessReport};
 
 const DAY_MS: u64 = 86_400_000;
 const NOW: u64 = 1000 * DAY_MS;
@@ -56,8 +56,8 @@ fn silence(response: &mut NodeResponse) {
 }
 
 fn summary(responses: &[NodeResponse]) -> Vec<String> {
-    let findings = Diagnosis::of_cluster(responses, None).findings;
-    let line = |it: &Finding| format!("{} {} {}", it.severity.name(), it.check, it.subject);
+    let findings = HealthDiagnosis::of_cluster(responses, None).findings;
+    let line = |it: &HealthFinding| format!("{} {} {}", it.severity.name(), it.check, it.subject);
     findings.iter().map(|finding| line(finding).trim_end().to_owned()).collect()
 }
 
@@ -73,7 +73,7 @@ fn a_healthy_cluster_has_each_process_once_and_no_finding() {
     silence(&mut replaced);
     responses.push(replaced);
 
-    let diagnosis = Diagnosis::of_cluster(&responses, Some(report(8)));
+    let diagnosis = HealthDiagnosis::of_cluster(&responses, Some(report(8)));
     assert!(diagnosis.findings.is_empty(), "{diagnosis:?}");
     let listed: Vec<_> = diagnosis.processes.iter().map(|it| (&*it.name, it.age_ms)).collect();
     assert_eq!(listed, [("gateway-7", 900), ("gateway-8", 0), ("n0", 0), ("n1", 0), ("n2", 0)]);
@@ -113,7 +113,7 @@ fn different_sections_are_a_problem_and_an_upgrade_is_not() {
     let mut responses = cluster();
     own_report(&mut responses[2]).sections.insert("storage.retention".to_owned(), "bb".to_owned());
     assert_eq!(summary(&responses), ["problem different-config storage.retention"]);
-    let cause = &Diagnosis::of_cluster(&responses, None).findings[0].cause;
+    let cause = &HealthDiagnosis::of_cluster(&responses, None).findings[0].cause;
     assert!(cause.ends_with("aa on n0, n1; bb on n2"), "{cause}");
 
     own_report(&mut responses[2]).version = "2".to_owned();
@@ -140,7 +140,7 @@ fn equal_findings_are_merged_and_those_of_a_silent_gateway_are_dropped() {
         ProcessReport { findings, ..report(pid) }
     };
     let silent = ProcessReport { age_ms: 60_000, ..failing(3) };
-    let findings = Diagnosis::new(vec![failing(1), silent, failing(2)], Vec::new()).findings;
+    let findings = HealthDiagnosis::new(vec![failing(1), silent, failing(2)], Vec::new()).findings;
     assert_eq!(findings[0].processes, ["gateway-1", "gateway-2"]);
     assert_eq!((&*findings[0].cause, &*findings[1].check), ("it is gone", "gateway"));
     assert_eq!(findings.len(), 2);
@@ -173,9 +173,13 @@ fn a_long_list_keeps_its_problems() {
 
 #[test]
 fn measurements_become_warnings_and_then_problems() {
-    let is_problem = |finding: Option<Finding>| finding.map(|it| it.is_problem());
+    let is_problem = |finding: Option<HealthFinding>| finding.map(|it| it.is_problem());
     let certificate = |life_ms: u64, left_ms: u64| {
-        is_problem(Finding::of_certificate("a", &(NOW + left_ms - life_ms..NOW + left_ms), NOW))
+        is_problem(HealthFinding::of_certificate(
+            "a",
+            &(NOW + left_ms - life_ms..NOW + left_ms),
+            NOW,
+        ))
     };
     let judged = [30, 10, 0].map(|days| certificate(90 * DAY_MS, days * DAY_MS));
     assert_eq!(judged, [None, Some(false), Some(true)]);
@@ -183,18 +187,18 @@ fn measurements_become_warnings_and_then_problems() {
 
     let space = |is_quota, used| {
         let space = LimitedSpace { name: "a".to_owned(), is_quota, used: Some(used), limit: 100 };
-        is_problem(Finding::of_space(&space))
+        is_problem(HealthFinding::of_space(&space))
     };
     assert_eq!([89, 90, 95].map(|used| space(false, used)), [None, Some(false), Some(true)]);
     assert_eq!(space(true, 100), Some(false));
 
     let job = |failing_since_unix_ms| {
         let run = JobRun { has_failed: true, failing_since_unix_ms, ..JobRun::default() };
-        is_problem(Finding::of_job(&run, NOW))
+        is_problem(HealthFinding::of_job(&run, NOW))
     };
     assert_eq!([NOW, NOW - DAY_MS].map(job), [Some(false), Some(true)]);
 
     let backups = [None, Some(NOW - DAY_MS), Some(NOW - 9 * DAY_MS)];
-    let judged = backups.map(|last| is_problem(Finding::of_backup(last, NOW)));
+    let judged = backups.map(|last| is_problem(HealthFinding::of_backup(last, NOW)));
     assert_eq!(judged, [Some(false), None, Some(false)]);
 }

@@ -11,9 +11,9 @@ use crate::schema::JsonSchema;
 records! {
     /// The health of a registry.
     #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-    pub struct Diagnosis {
+    pub struct HealthDiagnosis {
         /// The problems, then the warnings.
-        pub findings: Vec<Finding>,
+        pub findings: Vec<HealthFinding>,
         /// The processes that could be examined.
         pub processes: Vec<ProcessReport>,
         /// The configuration without its secrets. Only a bundle has it.
@@ -23,7 +23,7 @@ records! {
 
     /// Something that an operator should look at.
     #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-    pub struct Finding {
+    pub struct HealthFinding {
         /// The check that made it, such as `certificate`. These names do not change.
         pub check: String,
         /// How bad it is.
@@ -74,7 +74,7 @@ records! {
         pub stopped_nodes: Vec<NodeId>,
         /// What it can judge by itself. A diagnosis moves these to its own findings.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        pub findings: Vec<Finding>,
+        pub findings: Vec<HealthFinding>,
     }
 
     /// A store, as a process uses it.
@@ -117,7 +117,7 @@ impl JsonSchema for FindingSeverity {
     }
 }
 
-impl Finding {
+impl HealthFinding {
     /// Whether it is a problem, and not only a warning.
     pub fn is_problem(&self) -> bool {
         self.severity == FindingSeverity::Problem
@@ -126,7 +126,7 @@ impl Finding {
 
 impl ProcessReport {
     /// Adds findings of one kind. Of thousands, such as one for each project, it only counts most.
-    pub fn add_findings(&mut self, mut findings: Vec<Finding>) {
+    pub fn add_findings(&mut self, mut findings: Vec<HealthFinding>) {
         const LISTED_MAX: usize = 20;
         findings.sort_by_key(|finding| finding.severity);
         let others = findings.len().saturating_sub(LISTED_MAX);

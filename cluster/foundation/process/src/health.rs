@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zot_admin::{Finding, HealthCheck, ProcessReport, StoreReport};
+use zot_admin::{HealthCheck, HealthFinding, ProcessReport, StoreReport};
 use zot_config::{
     Config, ConfigWarning, ServerProgram, shared_sections::SharedSection, storage::StorageDriver,
 };
@@ -24,7 +24,7 @@ struct ProcessState {
     /// The part of the report that changes only with the configuration.
     report: ProcessReport,
     /// The current findings, by their source.
-    findings: BTreeMap<&'static str, Vec<Finding>>,
+    findings: BTreeMap<&'static str, Vec<HealthFinding>>,
     /// The certificates in use, by their settings.
     certificates: BTreeMap<&'static str, Arc<TlsSource>>,
 }
@@ -39,7 +39,7 @@ pub fn process_report() -> ProcessReport {
     for (setting, source) in &state.certificates {
         if let Some(valid) = source.valid_unix_ms() {
             report.certificates.insert((*setting).to_owned(), valid.end);
-            report.findings.extend(Finding::of_certificate(setting, &valid, report.unix_ms));
+            report.findings.extend(HealthFinding::of_certificate(setting, &valid, report.unix_ms));
         }
     }
     report
@@ -95,7 +95,7 @@ pub(crate) fn note_config(config: &Config, warnings: &[ConfigWarning]) {
 }
 
 /// Replaces the findings of a source.
-pub(crate) fn note_findings(source: &'static str, findings: Vec<Finding>) {
+pub(crate) fn note_findings(source: &'static str, findings: Vec<HealthFinding>) {
     STATE.lock().findings.insert(source, findings);
 }
 

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use tokio::time::sleep;
-use zot_admin::Finding;
+use zot_admin::HealthFinding;
 use zot_cluster::LimitedSpace;
 use zot_config::Config;
 use zot_metrics::DiskSpace;
@@ -40,7 +40,7 @@ fn measure_now(directories: &[PathBuf]) {
         let DiskSpace { free, size } = DiskSpace::of(directory).ok()?;
         let name = directory.display().to_string();
         let used = Some(size.saturating_sub(free));
-        Finding::of_space(&LimitedSpace { name, is_quota: false, used, limit: size })
+        HealthFinding::of_space(&LimitedSpace { name, is_quota: false, used, limit: size })
     });
     health::note_findings("log disks", findings.collect());
 }

@@ -1,6 +1,6 @@
 //! The certificate files of a configuration.
 
-use zot_admin::Finding;
+use zot_admin::HealthFinding;
 use zot_config::{
     Config, ConfigProblem, ConfigWarning, KeyPath, ServerProgram,
     cluster::ClusterConfig,
@@ -36,12 +36,15 @@ pub fn plane_tls_files(cluster: &ClusterConfig) -> Option<TlsFiles> {
 }
 
 /// Loads the certificates that `part` uses, and returns those that are unusable or due, by setting.
-fn examine(config: &Config, part: ServerProgram) -> Vec<(&'static str, Result<Finding, TlsError>)> {
+fn examine(
+    config: &Config,
+    part: ServerProgram,
+) -> Vec<(&'static str, Result<HealthFinding, TlsError>)> {
     let http = http_tls_files(&config.http).filter(|_| part != ServerProgram::Node);
     let plane = config.cluster.as_ref().and_then(plane_tls_files);
     let examine_files = |(setting, files): (&'static str, Option<TlsFiles>)| {
         let judged = TlsSource::load(files?).map(|source| {
-            Finding::of_certificate(setting, &source.valid_unix_ms()?, now_unix_ms())
+            HealthFinding::of_certificate(setting, &source.valid_unix_ms()?, now_unix_ms())
         });
         Some((setting, judged.transpose()?))
     };
@@ -49,7 +52,7 @@ fn examine(config: &Config, part: ServerProgram) -> Vec<(&'static str, Result<Fi
 }
 
 /// Finds the certificates of a configuration that have expired or are due, among those on this host.
-pub fn certificate_findings(config: &Config) -> Vec<Finding> {
+pub fn certificate_findings(config: &Config) -> Vec<HealthFinding> {
     examine(config, ServerProgram::AllInOne).into_iter().filter_map(|(_, it)| it.ok()).collect()
 }
 

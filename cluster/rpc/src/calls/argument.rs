@@ -9,7 +9,7 @@ use zot_contract::{
 use zot_oci::DigestAlgorithm;
 
 /// The type of a method's argument.
-pub(super) trait Argument<'a> {
+pub(super) trait CallArgument<'a> {
     /// The type that the server parses, such as `Vec<Tag>` for `&[Tag]`.
     type Owned;
 
@@ -17,7 +17,7 @@ pub(super) trait Argument<'a> {
     fn pass(value: Self::Owned, storage: &'a mut Option<Self::Owned>) -> Self;
 }
 
-impl<'a, T: ToOwned + ?Sized> Argument<'a> for &'a T {
+impl<'a, T: ToOwned + ?Sized> CallArgument<'a> for &'a T {
     type Owned = T::Owned;
 
     fn pass(value: T::Owned, storage: &'a mut Option<T::Owned>) -> Self {
@@ -25,7 +25,7 @@ impl<'a, T: ToOwned + ?Sized> Argument<'a> for &'a T {
     }
 }
 
-impl<'a, T: ToOwned + ?Sized> Argument<'a> for Option<&'a T> {
+impl<'a, T: ToOwned + ?Sized> CallArgument<'a> for Option<&'a T> {
     type Owned = Option<T::Owned>;
 
     fn pass(value: Option<T::Owned>, storage: &'a mut Option<Option<T::Owned>>) -> Self {
@@ -35,7 +35,7 @@ impl<'a, T: ToOwned + ?Sized> Argument<'a> for Option<&'a T> {
 
 macro_rules! passed_by_value {
     ($($type:ty),*) => {$(
-        impl<'a> Argument<'a> for $type {
+        impl<'a> CallArgument<'a> for $type {
             type Owned = Self;
 
             fn pass(value: Self, _: &'a mut Option<Self>) -> Self {

@@ -49,7 +49,7 @@ macro_rules! service {
                     let name = field_name!($field $(as $name)?);
                     let value = FromWire::from_wire(fields!($field $(, $more)*), name)?;
                     let mut storage = None;
-                    let $field = <$type as Argument<'_>>::pass(value, &mut storage);
+                    let $field = <$type as CallArgument<'_>>::pass(value, &mut storage);
                 )*
                 let result = self.registry.$method(&cx $(, $field)*).await;
                 let value = result.map_err(|error| refusal(&error))?;

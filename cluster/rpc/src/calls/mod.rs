@@ -48,7 +48,7 @@ use zot_proto::{
     },
 };
 
-use self::argument::Argument;
+use self::argument::CallArgument;
 use crate::{
     MANIFEST_BYTES_MAX, RemoteRegistry,
     legacy_paths::{AdminClient, with_fallback},

@@ -1,7 +1,7 @@
 //! The findings of `zot doctor`, and storage usage.
 
 use maud::{Markup, html};
-use zot_admin::Finding;
+use zot_admin::HealthFinding;
 use zot_cluster::LimitedSpace;
 
 use crate::format;
@@ -10,8 +10,8 @@ use crate::format;
 const FULL: u64 = 90;
 
 /// The problems that administrators should look at, or that there are none, and then the warnings.
-pub(super) fn findings(findings: &[Finding]) -> Markup {
-    let (problems, warnings): (Vec<&Finding>, Vec<&Finding>) =
+pub(super) fn findings(findings: &[HealthFinding]) -> Markup {
+    let (problems, warnings): (Vec<&HealthFinding>, Vec<&HealthFinding>) =
         findings.iter().partition(|finding| finding.is_problem());
     html! {
         @if problems.is_empty() {
@@ -25,7 +25,7 @@ pub(super) fn findings(findings: &[Finding]) -> Markup {
     }
 }
 
-fn list(findings: &[&Finding], one: &str, several: &str) -> Markup {
+fn list(findings: &[&HealthFinding], one: &str, several: &str) -> Markup {
     html! {
         p { strong { (format::count(findings.len() as u64, one, several)) } }
         ul.plain {

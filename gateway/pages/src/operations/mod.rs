@@ -10,7 +10,7 @@ mod replication;
 mod trust;
 
 use maud::{Markup, html};
-use zot_admin::Finding;
+use zot_admin::HealthFinding;
 use zot_cluster::AuditedChange;
 
 use crate::{format, frame::PageFrame, storage_overview::StorageOverview};
@@ -21,7 +21,7 @@ pub use trust::TrustedKeyView;
 #[derive(Debug, Default)]
 pub struct OperationsPage {
     /// The findings of `zot doctor`.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<HealthFinding>,
     /// The processes that store images.
     pub overview: StorageOverview,
     /// The keys and certificates whose signatures are trusted; nothing if signatures are not
@@ -110,8 +110,9 @@ mod tests {
     use super::*;
 
     fn shown(activity: BackgroundActivity) -> String {
-        let jobs = activity.jobs.iter().filter_map(|run| Finding::of_job(run, u64::MAX));
-        let findings = jobs.chain(activity.spaces.iter().filter_map(Finding::of_space)).collect();
+        let jobs = activity.jobs.iter().filter_map(|run| HealthFinding::of_job(run, u64::MAX));
+        let findings =
+            jobs.chain(activity.spaces.iter().filter_map(HealthFinding::of_space)).collect();
         let page =
             OperationsPage { findings, overview: activity.into(), ..OperationsPage::default() };
         operations(&PageFrame::default(), &page)

@@ -12,8 +12,8 @@ use axum::{
 use futures::StreamExt as _;
 use serde_json::{Map, Value, json};
 use zot_admin::{
-    ADMIN_ROUTES, AdminCall, AdminEvent, AdminMessage, AdminOperation, AdminPermission,
-    AdminProgress, AdminRoute, AdminStream, Administration, JsonSchema as _, OperationTarget,
+    ADMIN_ROUTES, AdminCall, AdminEvent, AdminExecutor, AdminMessage, AdminOperation,
+    AdminPermission, AdminProgress, AdminRoute, AdminStream, JsonSchema as _, OperationTarget,
     repository_of,
 };
 use zot_auth::{AuthService, authz::RepositoryAction};
@@ -34,7 +34,7 @@ const PRIVATE_OMITTED: &str = "the repositories of private upstreams are left ou
 /// What the handler needs of the gateway and of the client.
 #[derive(Clone)]
 pub(super) struct AdminContext {
-    administration: Arc<dyn Administration>,
+    administration: Arc<dyn AdminExecutor>,
     access: Arc<AuthService>,
     user: Option<String>,
     request: String,

@@ -10,7 +10,7 @@ mod services;
 use std::sync::Arc;
 
 use axum::http::{HeaderMap, Method, request::Parts};
-use zot_admin::Administration;
+use zot_admin::AdminExecutor;
 use zot_auth::AuthService;
 use zot_cluster::ClaimSealer;
 use zot_contract::{CallContext, Registry};
@@ -50,7 +50,7 @@ pub(crate) struct HandlerContext<'a> {
     /// Describes the processes that store images.
     pub(crate) storage_overview: &'a StorageOverviewSource,
     /// Executes administrative operations.
-    pub(crate) administration: &'a Arc<dyn Administration>,
+    pub(crate) administration: &'a Arc<dyn AdminExecutor>,
     /// Signs the claims for nodes, if there are other processes.
     pub(crate) claims: Option<&'a Arc<ClaimSealer>>,
     /// The gateway's options.

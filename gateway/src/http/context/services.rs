@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use zot_admin::Administration;
+use zot_admin::AdminExecutor;
 use zot_auth::{AuthService, rate::RateLimits};
 use zot_cluster::ClaimSealer;
 use zot_contract::Registry;
@@ -32,5 +32,5 @@ pub struct GatewayServices {
     /// Describes the processes that store images.
     pub storage_overview: StorageOverviewSource,
     /// Executes administrative operations.
-    pub administration: Arc<dyn Administration>,
+    pub administration: Arc<dyn AdminExecutor>,
 }

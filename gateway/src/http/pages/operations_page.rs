@@ -2,7 +2,7 @@
 
 use axum::{http::StatusCode, response::Response};
 use tokio::time::Instant;
-use zot_admin::{AdminOperation, Diagnosis, collect_items};
+use zot_admin::{AdminOperation, HealthDiagnosis, collect_items};
 use zot_cluster::AuditedChange;
 use zot_contract::{TrustedKey, UserName};
 use zot_oci::Digest;
@@ -15,9 +15,12 @@ use crate::{audit_reports::read_last_changes, http::error::HttpRefusal};
 impl BrowserRequest<'_> {
     pub(super) async fn operations(&self) -> Result<Response, HttpRefusal> {
         let diagnosing = self.call.administration.execute(AdminOperation::Diagnose.into());
-        let (mut overview, diagnoses) =
-            tokio::join!((self.call.storage_overview)(), collect_items::<Diagnosis>(diagnosing));
-        let diagnoses = diagnoses.unwrap_or_else(|reason| vec![Diagnosis::unchecked(&reason)]);
+        let (mut overview, diagnoses) = tokio::join!(
+            (self.call.storage_overview)(),
+            collect_items::<HealthDiagnosis>(diagnosing)
+        );
+        let diagnoses =
+            diagnoses.unwrap_or_else(|reason| vec![HealthDiagnosis::unchecked(&reason)]);
         if overview.has_losses() {
             let names = self.with_index(|index| index.repository_names()).await;
             overview.note_lost(names.unwrap_or_default());

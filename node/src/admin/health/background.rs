@@ -1,6 +1,6 @@
 //! The findings about the projects of a node, and about its work in the background.
 
-use zot_admin::{Finding, HealthCheck, ProcessReport};
+use zot_admin::{HealthCheck, HealthFinding, ProcessReport};
 use zot_projects::{RecordSource, placeholder_advice};
 use zot_sync::RegistryCopier;
 
@@ -36,17 +36,17 @@ pub(super) fn describe(node: &StorageNode, report: &mut ProcessReport) {
     });
     report.add_findings(webhooks.collect());
     for (name, runs) in node.journal().runs() {
-        report.findings.extend(Finding::of_job(&job_run(name, runs), report.unix_ms));
+        report.findings.extend(HealthFinding::of_job(&job_run(name, runs), report.unix_ms));
     }
 }
 
-fn lost_project(project: &str) -> Finding {
+fn lost_project(project: &str) -> HealthFinding {
     let cause = format!("the project `{project}` was lost with the metadata");
     let finding = HealthCheck::LOST_PROJECT.problem(project, &cause);
-    Finding { next_step: placeholder_advice(project), ..finding }
+    HealthFinding { next_step: placeholder_advice(project), ..finding }
 }
 
-fn failing_upstream(copier: &RegistryCopier) -> Option<Finding> {
+fn failing_upstream(copier: &RegistryCopier) -> Option<HealthFinding> {
     let activity = upstream(copier);
     let name = &activity.name;
     if activity.failed > 0 {
@@ -59,7 +59,7 @@ fn failing_upstream(copier: &RegistryCopier) -> Option<Finding> {
 }
 
 /// Returns the sites and targets whose replication fails.
-pub(super) async fn failing_sites(node: &StorageNode) -> Vec<Finding> {
+pub(super) async fn failing_sites(node: &StorageNode) -> Vec<HealthFinding> {
     let Some(replicator) = node.replicator() else { return Vec::new() };
     let mut findings = Vec::new();
     for site in replicator.status().await {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::timeout;
-use zot_admin::{AdminResponses, Finding, HealthCheck};
+use zot_admin::{AdminResponses, HealthCheck, HealthFinding};
 use zot_contract::BoxError;
 use zot_macros::boxed;
 use zot_timing::now_unix_ms;
@@ -42,7 +42,7 @@ pub(super) async fn report(
     stores::describe(node, readings, &mut report);
     match (spaces, sites) {
         (Ok(spaces), Ok(sites)) => {
-            report.add_findings(spaces.iter().filter_map(Finding::of_space).collect());
+            report.add_findings(spaces.iter().filter_map(HealthFinding::of_space).collect());
             report.add_findings(sites);
         }
         _ if is_readable => {

@@ -1,7 +1,7 @@
 //! The findings about the stores of a node, and about the other processes that use them.
 
 use tokio::time::timeout;
-use zot_admin::{Finding, HealthCheck, ProcessReport};
+use zot_admin::{HealthCheck, HealthFinding, ProcessReport};
 use zot_macros::boxed;
 use zot_runtime::telemetry::chain;
 use zot_storage::writers::{GuardState, StoreStart, WriterGuard};
@@ -46,7 +46,9 @@ pub(super) fn describe(
 ) {
     if let Some(Ok(default)) = readings.first() {
         report.last_backup_unix_ms = default.last_backup_unix_ms;
-        report.findings.extend(Finding::of_backup(default.last_backup_unix_ms, report.unix_ms));
+        report
+            .findings
+            .extend(HealthFinding::of_backup(default.last_backup_unix_ms, report.unix_ms));
     }
     for (store, reading) in node.stores().iter().zip(readings) {
         let place = store.location();
@@ -78,7 +80,7 @@ pub(super) fn describe(
     }
 }
 
-fn foreign(place: &str, start: &StoreStart) -> Finding {
+fn foreign(place: &str, start: &StoreStart) -> HealthFinding {
     let cause = format!(
         "another database has used `{place}`: {} started on it at {}, connected to {}",
         start.address,

@@ -59,7 +59,7 @@ struct LocalTags {
 }
 
 /// The reason why an image is not here as it is at the source.
-type Finding = (FindingKind, String);
+type MigrationProblem = (FindingKind, String);
 
 impl<'a> RepositoryMigration<'a> {
     pub(crate) fn new(
@@ -200,7 +200,7 @@ impl<'a> RepositoryMigration<'a> {
         &self,
         reference: ManifestReference,
         local: &LocalTags,
-    ) -> (ManifestReference, MigrationReport, Option<Finding>) {
+    ) -> (ManifestReference, MigrationReport, Option<MigrationProblem>) {
         let mut report = MigrationReport::default();
         let mut attempts = 1;
         loop {
@@ -219,7 +219,7 @@ impl<'a> RepositoryMigration<'a> {
         reference: &ManifestReference,
         local: &LocalTags,
         report: &mut MigrationReport,
-    ) -> Result<Option<Finding>, PeerError> {
+    ) -> Result<Option<MigrationProblem>, PeerError> {
         let mut root = match self.ends.source.manifest(self.name, reference).await? {
             SourceManifest::Found(found) => GraphManifest::try_from(*found)?,
             SourceManifest::Absent => return Ok(Some((FindingKind::Failed, ABSENT.to_owned()))),
