@@ -4,9 +4,11 @@
 
 use std::{
     io::{self, BufRead, BufReader, IoSlice, Read as _, Write as _},
-    net::{SocketAddr, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
     time::{Duration, Instant},
 };
+
+use rustix::net::{self, AddressFamily, SocketType};
 
 use crate::content::Blob;
 
@@ -45,12 +47,14 @@ pub(crate) struct Response {
 #[derive(Debug)]
 pub(crate) struct Connection {
     address: SocketAddr,
+    /// The client's own address, unless the kernel chooses it.
+    pub(crate) source: Option<Ipv4Addr>,
     stream: Option<BufReader<TcpStream>>,
 }
 
 impl Connection {
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { address, stream: None }
+        Self { address, source: None, stream: None }
     }
 
     /// Sends a request and reads its response. `headers` are whole lines. Keeps the body only if
@@ -64,7 +68,7 @@ impl Connection {
     ) -> io::Result<Response> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
-            None => open(self.address)?,
+            None => open(self.address, self.source)?,
         };
         let head = format!("{method} {target} HTTP/1.1\r\nHost: {}\r\n{headers}", self.address);
         send(stream.get_mut(), head, body)?;
@@ -76,8 +80,16 @@ impl Connection {
     }
 }
 
-fn open(address: SocketAddr) -> io::Result<BufReader<TcpStream>> {
-    let stream = TcpStream::connect(address)?;
+fn open(address: SocketAddr, source: Option<Ipv4Addr>) -> io::Result<BufReader<TcpStream>> {
+    let stream = match source {
+        None => TcpStream::connect(address)?,
+        Some(source) => {
+            let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None)?;
+            net::bind(&socket, &SocketAddr::from((source, 0)))?;
+            net::connect(&socket, &address)?;
+            TcpStream::from(socket)
+        }
+    };
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(SILENCE_MAX))?;
     stream.set_write_timeout(Some(SILENCE_MAX))?;

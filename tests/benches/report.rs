@@ -163,6 +163,7 @@ pub(crate) struct ReportDocument {
     pub(crate) fleets: Vec<Value>,
     pub(crate) speeds: Vec<Value>,
     pub(crate) leases: Vec<Value>,
+    pub(crate) overloads: Vec<Value>,
     pub(crate) rows: Vec<Value>,
 }
 
@@ -208,6 +209,7 @@ impl Report {
             fleets,
             speeds,
             leases: Vec::new(),
+            overloads: Vec::new(),
             rows,
         };
         Ok(Self { document, scenario: "", heading: Vec::new(), failures: 0 })

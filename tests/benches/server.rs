@@ -115,6 +115,11 @@ impl Side {
         Self { name: name.to_owned(), services: Some(services), ..self }
     }
 
+    /// Returns whether its servers have separate nodes and gateways.
+    pub(crate) fn is_clustered(&self) -> bool {
+        self.members.is_some()
+    }
+
     /// Returns whether it has zot's commands, which work while a server runs.
     pub(crate) fn is_zot(&self) -> bool {
         self.dialect != Dialect::Distribution
@@ -213,11 +218,22 @@ impl Side {
             },
             "http": { "addr": format!("127.0.0.1:{port}") },
         });
+        if let Some(bucket) = self.settings.pointer("/storage/storageDriver") {
+            let cache = config["storage"]["cache"].take();
+            config["storage"] =
+                json!({ "s3": bucket, "cache": cache, "redirect": { "disable": true } });
+        }
         if let Some(origin) = self.origin {
             config["proxy"] = json!({ "remoteurl": format!("http://127.0.0.1:{origin}") });
         }
         config.to_string()
     }
+}
+
+/// Lets this process open as many connections as it may.
+pub(crate) fn raise_open_file_limit() -> anyhow::Result<()> {
+    let limit = getrlimit(Resource::Nofile);
+    Ok(setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?)
 }
 
 /// A running server. Dropping it kills its processes and removes its directory.
@@ -272,8 +288,7 @@ impl Server {
     /// Takes all lanes of the node, so that its gateway uses gRPC. The node frees them after a
     /// minute, which is longer than the cases of one round take.
     fn take_lanes(&mut self) -> anyhow::Result<()> {
-        let limit = getrlimit(Resource::Nofile);
-        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })?;
+        raise_open_file_limit()?;
         let config: Value = serde_json::from_slice(&fs::read(&self.configs[0])?)?;
         let plane = config["cluster"]["listen"].as_str().context("the address of the node")?;
         loop {

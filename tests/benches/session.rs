@@ -1,6 +1,6 @@
 //! A client of one registry, with the actions that the scenarios need.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context as _, bail};
 use zot_tests::{content::media_type, digest_of};
@@ -32,6 +32,12 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(address: SocketAddr, token: Option<String>) -> Self {
         Self { connection: Connection::new(address), token, login: String::new() }
+    }
+
+    /// Makes it connect from another address of this machine.
+    pub(crate) fn bound_to(mut self, source: Ipv4Addr) -> Self {
+        self.connection.source = Some(source);
+        self
     }
 
     /// Sends a request, and fails unless the status is one of `expected`.
@@ -77,6 +83,11 @@ impl Session {
     /// Requests the headers of a resource that exists.
     pub(crate) fn head(&mut self, target: &str) -> anyhow::Result<()> {
         self.send(("HEAD", target), ACCEPT, Body::None, &[200]).map(drop)
+    }
+
+    /// Requests a resource that does not exist.
+    pub(crate) fn get_absent(&mut self, target: &str) -> anyhow::Result<()> {
+        self.send(("GET", target), ACCEPT, Body::None, &[404]).map(drop)
     }
 
     /// Deletes a manifest.

@@ -12,6 +12,7 @@ mod leases;
 mod lists;
 mod mixed;
 mod model;
+mod overload;
 mod projects;
 mod pulls;
 mod pushes;
@@ -73,6 +74,9 @@ scenarios! {
     "leases",
     "clusters with PostgreSQL: a hot tag beside a local disk, its database calls, and pushes that revoke leases",
     leases::run;
+    "overload",
+    "a crawler at up to ten times the capacity of a slow store: another tenant's pulls, and throughput",
+    overload::run;
     "guests", "users by everything that they can show, and sessions in Redis by tenth", guests::run;
 }
 

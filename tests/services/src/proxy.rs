@@ -1,6 +1,6 @@
 //! A TCP proxy that imitates faults of networks: it delays, blocks, resets or refuses connections.
 
-use std::{io, net::Ipv4Addr, time::Duration};
+use std::{io, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -8,7 +8,7 @@ use tokio::{
         TcpListener, TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
-    sync::watch,
+    sync::{Semaphore, watch},
     task::JoinSet,
 };
 
@@ -16,6 +16,8 @@ use crate::{port, processes::Processes};
 
 /// The most bytes forwarded at a time.
 const PIECE_BYTES: usize = 64 << 10;
+/// The permits that the requests of a [`Fault::SlowServer`] divide among them.
+const CAPACITY_PERMITS: usize = 1 << 20;
 
 /// A fault of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +26,13 @@ pub enum Fault {
     None,
     /// All data arrives later by this time, in both directions.
     Latency(Duration),
+    /// The server works on a limited number of requests at a time, and the others queue.
+    SlowServer {
+        /// How long it takes for each.
+        latency: Duration,
+        /// On how many it works at a time.
+        requests_max: usize,
+    },
     /// Connections are accepted and stay open, but no data is forwarded.
     Hang,
     /// Requests arrive, but each connection ends before its next answer.
@@ -116,6 +125,7 @@ pub(crate) async fn connected(client: TcpStream, target: u16) -> io::Result<[Tcp
 /// Accepts connections until the proxy is dropped, which closes them.
 async fn accept(listener: TcpListener, port: u16, target: u16, mut faults: watch::Receiver<Fault>) {
     let mut listener = Some(listener);
+    let capacity = Arc::new(Semaphore::new(CAPACITY_PERMITS));
     let mut connections = JoinSet::new();
     loop {
         let cut = *faults.borrow_and_update() == Fault::Cut;
@@ -140,7 +150,7 @@ async fn accept(listener: TcpListener, port: u16, target: u16, mut faults: watch
         tokio::select! {
             changed = faults.changed() => if changed.is_err() { return },
             accepted = accepted => if let Ok((client, _)) = accepted {
-                connections.spawn(connection(client, target, faults.clone()));
+                connections.spawn(connection(client, target, faults.clone(), capacity.clone()));
             },
             // Forgets a connection that has ended.
             Some(_) = connections.join_next() => {}
@@ -157,14 +167,16 @@ async fn accept_apart(
     processes: Processes,
 ) {
     let (_nothing, no_faults) = watch::channel(Fault::None);
+    let capacity = Arc::new(Semaphore::new(CAPACITY_PERMITS));
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => if let Ok((client, _)) = accepted {
                 let (processes, faults, no_faults) = (processes.clone(), faults.clone(), no_faults.clone());
+                let capacity = capacity.clone();
                 connections.spawn(async move {
                     let faults = if processes.made(&client).await { faults } else { no_faults };
-                    connection(client, target, faults).await;
+                    connection(client, target, faults, capacity).await;
                 });
             },
             // Forgets a connection that has ended.
@@ -173,13 +185,18 @@ async fn accept_apart(
     }
 }
 
-async fn connection(client: TcpStream, target: u16, mut faults: watch::Receiver<Fault>) {
+async fn connection(
+    client: TcpStream,
+    target: u16,
+    mut faults: watch::Receiver<Fault>,
+    capacity: Arc<Semaphore>,
+) {
     let Ok(both) = connected(client, target).await else { return };
     let sockets: Vec<_> = both.iter().map(duplicate).collect();
     let [(from_client, to_client), (from_server, to_server)] = both.map(TcpStream::into_split);
     let (up, down) = (
-        pump(from_client, to_server, faults.clone(), ProxyDirection::Requests),
-        pump(from_server, to_client, faults.clone(), ProxyDirection::Answers),
+        pump(from_client, to_server, faults.clone(), ProxyDirection::Requests, &capacity),
+        pump(from_server, to_client, faults.clone(), ProxyDirection::Answers, &capacity),
     );
     let ended = async { tokio::join!(up, down) };
     tokio::select! {
@@ -214,6 +231,7 @@ async fn pump(
     mut to: OwnedWriteHalf,
     mut faults: watch::Receiver<Fault>,
     direction: ProxyDirection,
+    capacity: &Semaphore,
 ) -> io::Result<()> {
     let (mut piece, mut carried) = (vec![0; PIECE_BYTES], 0);
     loop {
@@ -222,6 +240,13 @@ async fn pump(
         let fault =
             *faults.wait_for(|fault| *fault != Fault::Hang).await.map_err(io::Error::other)?;
         if let Fault::Latency(latency) = fault {
+            tokio::time::sleep(latency).await;
+        }
+        if let Fault::SlowServer { latency, requests_max } = fault
+            && direction == ProxyDirection::Requests
+            && length > 0
+        {
+            let _working = capacity.acquire_many((CAPACITY_PERMITS / requests_max) as u32).await;
             tokio::time::sleep(latency).await;
         }
         if fault == Fault::LoseAnswers && direction == ProxyDirection::Answers {
