@@ -17,10 +17,8 @@ use zot_macros::boxed;
 use zot_ports::writers::ProcessAddress;
 use zot_process::section_digest;
 use zot_projects::ImmutableTagMatcher;
-use zot_storage::{
-    Error, Result,
-    writers::{PeerProcess, PublishedSettings, WriterGuard},
-};
+use zot_storage::{Error, Result};
+use zot_store_guard::{PeerProcess, PublishedSettings, WriterGuard};
 
 /// The largest section that is published in full, in bytes of JSON. A row in DynamoDB has 400 KB at
 /// most.

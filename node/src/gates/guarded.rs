@@ -1,12 +1,12 @@
 //! Refuses requests whose response would be wrong because of what other processes do with the same
-//! stores: see [`zot_storage::writers`].
+//! stores: see [`zot_store_guard`].
 
 use std::{sync::Arc, time::Duration};
 
 use zot_contract::{
     BoxError, CallContext, CallEffect, Registry, RegistryCall, RegistryError, RegistryGate, Result,
 };
-use zot_storage::writers::WriterGuard;
+use zot_store_guard::WriterGuard;
 
 use super::routed::route_of;
 

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 use zot_consensus::Consensus;
 use zot_runtime::tasks::BackgroundTasks;
-use zot_storage::writers::WriterGuard;
+use zot_store_guard::WriterGuard;
 
 use crate::gates::FirstQuorum;
 

@@ -10,7 +10,7 @@ use zot_maintenance::RetentionRules as _;
 use zot_oci::RepositoryName;
 use zot_ports::metadata::MemoryMetadata;
 use zot_projects::ProjectDirectory;
-use zot_storage::writers::{HeartbeatStores, MemoryHeartbeats, PublishedSettings, WriterGuard};
+use zot_store_guard::{HeartbeatStores, MemoryHeartbeats, PublishedSettings, WriterGuard};
 
 use super::GarbageSettings;
 use crate::shared_rules::SharedRules;

@@ -14,7 +14,8 @@ use zot_ports::{
     drivers::ImageBucket,
 };
 use zot_runtime::telemetry::chain;
-use zot_storage::{Engine, StoreIdentity, format::FormatCheck};
+use zot_storage::{Engine, format::FormatCheck};
+use zot_store_guard::StoreIdentity;
 
 use super::drivers::open_bucket;
 

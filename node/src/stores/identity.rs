@@ -9,9 +9,8 @@ use zot_config::{Config, ConfigProblem, KeyPath, storage::StoreConfig};
 use zot_contract::BoxError;
 use zot_ports::{drivers::ImageBucket, metadata::MetadataStore, writers::WriterConflict};
 use zot_runtime::telemetry::chain;
-use zot_storage::{
-    StoreIdentity, StoreMisfit, StorePlaces, has_rows, missing_images,
-    writers::{HeartbeatStores, WriterGuard},
+use zot_store_guard::{
+    HeartbeatStores, StoreIdentity, StoreMisfit, StorePlaces, WriterGuard, has_rows, missing_images,
 };
 
 use super::{

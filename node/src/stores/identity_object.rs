@@ -15,7 +15,8 @@ use zot_ports::{
     metadata::MetadataStore,
 };
 use zot_runtime::telemetry::chain;
-use zot_storage::{Result, StoreIdentity, missing_images, writers::WriterGuard};
+use zot_storage::Result;
+use zot_store_guard::{StoreIdentity, WriterGuard, missing_images};
 
 use super::bucket_lease::BucketLease;
 

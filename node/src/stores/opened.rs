@@ -5,7 +5,8 @@ use std::{any::Any, sync::Arc};
 use zot_adoption::DistributionAdoption;
 use zot_config::storage::StoreConfig;
 use zot_maintenance::{Retention, RetentionRules as _};
-use zot_storage::{Engine, RebuildResult, StoreIdentity, writers::WriterGuard};
+use zot_storage::{Engine, RebuildResult};
+use zot_store_guard::{StoreIdentity, WriterGuard};
 
 use super::{
     bucket_lease::BucketLease, identity_object::IdentityObject, marker_store::MarkerStore,

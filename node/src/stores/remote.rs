@@ -19,8 +19,9 @@ use zot_redis_stores::RedisSessions;
 use zot_storage::{
     RebuildResult, RepositoryOwner, SharedStores,
     format::{FormatCheck, lower_format},
-    has_rows, project_offline,
+    project_offline,
 };
+use zot_store_guard::has_rows;
 
 use super::{
     bucket_lease::{self, BucketLease},

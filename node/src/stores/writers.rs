@@ -7,10 +7,8 @@ use zot_config::{Config, storage::StoreConfig};
 use zot_contract::BoxError;
 use zot_ports::{drivers::ImageBucket, metadata::MetadataStore};
 use zot_runtime::telemetry::chain;
-use zot_storage::{
-    Engine,
-    writers::{ExclusiveAccess, GuardState, HeartbeatStores, StoreRoutes, WriterGuard},
-};
+use zot_storage::Engine;
+use zot_store_guard::{ExclusiveAccess, GuardState, HeartbeatStores, StoreRoutes, WriterGuard};
 
 use super::{drivers::database_driver, others::refuse_while_served};
 use crate::shared_rules::SharedRules;

@@ -2,8 +2,8 @@
 //! progress of uploads, and image layouts.
 //!
 //! Ports only store; all rules are above them. [`ContentStore`] has the rows and bytes, each feature is a
-//! type of its own, and [`Engine`] assembles them and serves clients. Maintenance, backup and adoption
-//! are crates above this one.
+//! type of its own, and [`Engine`] assembles them and serves clients. Maintenance, backup, adoption
+//! and the guard against a second writer are crates above this one.
 //!
 //! Rows are the source of truth, and every change to them is conditional, so several processes can
 //! write at the same time.
@@ -49,7 +49,6 @@
 //! | `metadata_cache/` | the nodes' metadata cache |
 //! | `engine/` | serves clients |
 //! | `local.rs`, `stores.rs` | assemble an engine for local and for shared storage |
-//! | `identity.rs`, `writers/` | pair a bucket with its metadata, and keep a second registry out |
 
 pub mod changes;
 mod client_deletions;
@@ -58,7 +57,6 @@ mod cooldowns;
 mod engine;
 mod events;
 pub mod format;
-mod identity;
 mod image_layouts;
 mod immutable_tags;
 mod in_use;
@@ -76,7 +74,6 @@ pub mod tables;
 mod untagged_copies;
 mod wall;
 mod watched;
-pub mod writers;
 
 pub use client_deletions::{ClientDeletions, DeletionId, RETENTION};
 pub use content::{ContentStore, ImageTimes, RepositoryOwner};
@@ -90,7 +87,6 @@ pub use events::{
     EVENT_AGE_MAX, EVENTS_MAX, Event, EventImage, EventKind, EventLimits, EventOutbox,
     EventPosition, EventQueue, EventRouter, EventType, LimitedEvents, ScanSummary,
 };
-pub use identity::{StoreIdentity, StoreMisfit, StorePlaces, has_rows, missing_images};
 pub use image_layouts::{ImageLayouts, PINNED, REFERENCE_NAME, RebuildResult, project_offline};
 pub use immutable_tags::{ComparedTag, ImmutableTagRules, ImmutableTags};
 pub use in_use::InUseRecord;

@@ -30,8 +30,8 @@ use zot_services::SeededRandom;
 use zot_storage::{
     Engine, Error, Result, WallClock,
     metadata_cache::{MetadataCache, MetadataCacheOptions},
-    writers::{HeartbeatStores, MemoryHeartbeats, WriterGuard},
 };
+use zot_store_guard::{HeartbeatStores, MemoryHeartbeats, WriterGuard};
 
 /// One call of so many fails before it is made, and one after.
 const FAILS_ONE_OF: u64 = 60;

@@ -46,7 +46,7 @@ const ARROWS: &[(&str, &str)] = &[
          zot-contract zot-dynamodb zot-events zot-findings zot-graph zot-local zot-macros \
          zot-maintenance zot-metrics zot-oci zot-os zot-ports zot-postgresql zot-process \
          zot-projects zot-redis zot-redis-stores zot-replication zot-rpc zot-runtime zot-s3 \
-         zot-scan zot-storage zot-sync zot-timing zot-traces zot-trust",
+         zot-scan zot-storage zot-store-guard zot-sync zot-timing zot-traces zot-trust",
     ),
     (
         "zot-migration",
@@ -94,6 +94,10 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "zot-maintenance",
         "zot-contract zot-macros zot-oci zot-ports zot-runtime zot-storage zot-timing",
+    ),
+    (
+        "zot-store-guard",
+        "zot-macros zot-metrics zot-oci zot-os zot-ports zot-runtime zot-storage zot-timing",
     ),
     (
         "zot-adoption",

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_nothing, is_product, sources};
 
 /// The folders whose modules are in layers.
-const LAYERED: [&str; 20] = [
+const LAYERED: [&str; 21] = [
     "cluster/foundation/config/src",
     "gateway/auth/src",
     "gateway/src/http",
@@ -15,6 +15,7 @@ const LAYERED: [&str; 20] = [
     "node/storage/blob_cache/src",
     "node/storage/bucket/src",
     "node/storage/dynamodb/src",
+    "node/storage/guard/src",
     "node/storage/local/src",
     "node/storage/maintenance/src",
     "node/storage/ports/src",

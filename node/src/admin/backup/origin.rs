@@ -11,7 +11,7 @@ use zot_backup::{BackupName, BackupOwner, BackupRecord, group_by_owner};
 use zot_config::{Config, KeyPath, ServerProgram};
 use zot_contract::BoxError;
 use zot_oci::Digest;
-use zot_storage::StoreIdentity;
+use zot_store_guard::StoreIdentity;
 use zot_timing::since_epoch;
 
 use crate::stores::bucket_driver;

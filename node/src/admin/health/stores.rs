@@ -4,7 +4,7 @@ use tokio::time::timeout;
 use zot_admin::{HealthCheck, HealthFinding, ProcessReport};
 use zot_macros::boxed;
 use zot_runtime::telemetry::chain;
-use zot_storage::writers::{GuardState, StoreStart, WriterGuard};
+use zot_store_guard::{GuardState, StoreStart, WriterGuard};
 use zot_timing::readable;
 
 use super::READ_WITHIN;

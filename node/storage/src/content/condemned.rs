@@ -18,11 +18,11 @@ use crate::{
 const PUSH_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl ContentStore {
-    /// Fails if a second writer may be using the bucket: see [`crate::writers`].
+    /// Fails if a second writer may be using the bucket.
     #[boxed]
     pub async fn expect_sole_writer(&self) -> Result<()> {
         match &self.writer_guard {
-            Some(guard) => guard.expect_sole_writer().await,
+            Some(guard) => guard.confirm().await,
             None => Ok(()),
         }
     }

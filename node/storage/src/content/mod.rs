@@ -25,13 +25,13 @@ use zot_ports::{
     BlobKey,
     blobs::BlobStore,
     metadata::{MetadataStore, WALKED_ROWS},
+    writers::SoleWriter,
 };
 
 use crate::{
     Result,
     tables::{LinkTable, RepositoryTable, SchemaTable},
     wall::WallClock,
-    writers::WriterGuard,
 };
 use names::NameLocks;
 
@@ -86,7 +86,7 @@ pub struct ContentStore {
     /// Absent if only this process has the rows.
     pub(crate) owner: Option<RepositoryOwner>,
     /// Knows whether another registry uses the stores; absent if none can.
-    pub(crate) writer_guard: Option<Arc<WriterGuard>>,
+    pub(crate) writer_guard: Option<Arc<dyn SoleWriter>>,
 }
 
 impl ContentStore {

@@ -31,6 +31,7 @@ use zot_ports::{
     blobs::{BlobStore, MemoryBlobs},
     metadata::{MemoryMetadata, MetadataStore},
     sessions::{MemorySessions, UploadSessionStore},
+    writers::SoleWriter,
 };
 use zot_runtime::telemetry::chain;
 
@@ -44,7 +45,6 @@ use crate::{
     quota::{CacheSize, QuotaCounters, Quotas, RepositoryLimit},
     replication::{OwnSite, ReplicationLog},
     watched::ChangeWatchers,
-    writers::WriterGuard,
 };
 use uploads::{OpenUploads, save_all};
 
@@ -240,8 +240,8 @@ impl Engine {
 
     /// Deletes bytes only while `guard` finds no second writer.
     #[must_use]
-    pub fn with_writer_guard(mut self, guard: Option<Arc<WriterGuard>>) -> Self {
-        self.content.writer_guard = guard;
+    pub fn with_writer_guard(mut self, guard: Option<Arc<impl SoleWriter + 'static>>) -> Self {
+        self.content.writer_guard = guard.map(|guard| guard as _);
         self.with_shared_content()
     }
 
@@ -314,7 +314,7 @@ impl Engine {
         // If this fails, the next recount corrects the usage.
         timeout(until(95), self.quotas.save_usage()).await.ok();
         if let Some(guard) = &self.content.writer_guard {
-            timeout(until(98).min(HEARTBEAT_DELETED_WITHIN), guard.leave()).await.ok();
+            timeout(until(98).min(HEARTBEAT_DELETED_WITHIN), guard.release()).await.ok();
         }
         let closed = in_time(until(100), self.content.metadata.close()).await;
         saved.and(projected.unwrap_or(Ok(()))).and(closed)

@@ -13,10 +13,8 @@ use tokio::time::sleep;
 use zot_local::DistributionDirectory;
 use zot_macros::boxed;
 use zot_ports::{Error, Result, metadata::MemoryMetadata, writers::HeartbeatBucket};
-use zot_storage::{
-    Engine,
-    writers::{HeartbeatStores, MemoryHeartbeats, StoreRoutes, WriterGuard},
-};
+use zot_storage::Engine;
+use zot_store_guard::{HeartbeatStores, MemoryHeartbeats, StoreRoutes, WriterGuard};
 
 use crate::{AdoptionContext, DistributionAdoption};
 

@@ -30,3 +30,13 @@ pub trait HeartbeatBucket: fmt::Debug + Send + Sync {
     /// Deletes the heartbeat of a process, if it has one.
     async fn delete_heartbeat(&self, process: &str) -> Result<()>;
 }
+
+/// The claim of a process that no second registry writes to its store.
+#[boxed]
+pub trait SoleWriter: fmt::Debug + Send + Sync {
+    /// Fails if a second writer may be using the store. Waits while that is undecided.
+    async fn confirm(&self) -> Result<()>;
+
+    /// Ends the claim, because the store closes.
+    async fn release(&self);
+}

@@ -306,7 +306,7 @@ pub struct OperationRow {
     pub refused: bool,
 }
 
-/// Row of [`IdentityTable`](crate::tables::IdentityTable): see [`crate::StoreIdentity`].
+/// Row of [`IdentityTable`](crate::tables::IdentityTable): see `StoreIdentity` in `zot-store-guard`.
 #[derive(Clone, PartialEq, Message)]
 pub struct IdentityRow {
     #[prost(string, tag = "1")]

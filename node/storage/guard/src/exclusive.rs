@@ -3,12 +3,12 @@
 use tokio::time::sleep;
 use zot_macros::boxed;
 use zot_ports::writers::WriterConflict;
+use zot_storage::Result;
 
 use super::{
     FAST_PERIOD, HeartbeatStores, HeartbeatTask, PERIOD, heartbeat::Heartbeat, member::log_waiting,
     observer::WriterObserver,
 };
-use crate::Result;
 
 /// A store that no other process uses. While this lives, processes that start wait, and those that
 /// continue after a long pause refuse requests as long as their rows are incomplete.

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use zot_macros::boxed;
 use zot_ports::writers::HeartbeatBucket;
+use zot_storage::Result;
 
 use super::heartbeat::LAST_START;
-use crate::Result;
 
 /// The heartbeats of a bucket in memory.
 #[derive(Debug, Default)]

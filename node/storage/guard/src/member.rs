@@ -8,6 +8,7 @@ use tokio::{
 };
 use zot_ports::writers::{ProcessAddress, WriterConflict};
 use zot_runtime::telemetry::chain;
+use zot_storage::{Error, Result};
 
 use super::{
     FAST_PERIOD, GuardStatus, HeartbeatStores, PERIOD, SILENCE, StoreRoutes, WriterStanding,
@@ -15,7 +16,7 @@ use super::{
     observer::{WriterObserver, WriterVerdict},
     peers::PeerDirectory,
 };
-use crate::{Error, Result, metrics};
+use crate::metrics;
 
 /// For how long after its start a process has the fast period, so that nodes which start together
 /// confirm each other soon.

@@ -14,6 +14,7 @@
 //!
 //! | file | has |
 //! |---|---|
+//! | `identity.rs` | pairs a bucket with its metadata by their names |
 //! | `heartbeat.rs` | the record, and the port to the bucket |
 //! | `observer.rs` | the conclusions from the heartbeats of others |
 //! | `member.rs` | the loop of this process |
@@ -24,9 +25,11 @@
 
 mod exclusive;
 mod heartbeat;
+mod identity;
 mod layouts;
 mod member;
 mod memory;
+mod metrics;
 mod observer;
 mod peers;
 mod routes;
@@ -45,15 +48,16 @@ use tokio::{
     time::{Instant, timeout},
 };
 use zot_macros::boxed;
-use zot_ports::writers::WriterConflict;
+use zot_ports::writers::{SoleWriter, WriterConflict};
 use zot_runtime::tasks::spawn;
+use zot_storage::{Error, Result};
 
-use crate::{Error, Result};
 use member::StoreWriter;
 use peers::PeerDirectory;
 
 pub use exclusive::ExclusiveAccess;
 pub use heartbeat::{HeartbeatStores, PublishedSettings, StoreRoutes};
+pub use identity::{StoreIdentity, StoreMisfit, StorePlaces, has_rows, missing_images};
 pub use memory::MemoryHeartbeats;
 pub use peers::{PeerProcess, SettingDifferences};
 pub use routes::RouteDispute;
@@ -131,6 +135,17 @@ struct HeartbeatTask(AbortHandle);
 impl HeartbeatTask {
     fn spawn(task: impl Future<Output = ()> + Send + 'static) -> Self {
         Self(spawn(task).abort_handle())
+    }
+}
+
+#[boxed]
+impl SoleWriter for WriterGuard {
+    async fn confirm(&self) -> Result<()> {
+        self.expect_sole_writer().await
+    }
+
+    async fn release(&self) {
+        self.leave().await;
     }
 }
 

@@ -10,9 +10,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use zot_macros::boxed;
 use zot_ports::writers::{DatabaseRival, ProcessAddress, WriterConflict};
+use zot_storage::Result;
 
 use super::{FAST_PERIOD, HeartbeatStores, PERIOD, SILENCE, heartbeat::Heartbeat};
-use crate::Result;
 
 /// How long a heartbeat stays unchanged before other processes delete it.
 const LEFTOVER_AFTER: Duration = Duration::from_secs(60);

@@ -21,8 +21,7 @@ use zot_ports::{
     layouts::LayoutStore,
     metadata::{MetadataStore, RowCondition},
 };
-
-use crate::{
+use zot_storage::{
     Error, Result,
     tables::{IdentityTable, RepositoryTable, SchemaTable, rows::IdentityRow},
 };

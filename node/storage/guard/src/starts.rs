@@ -13,10 +13,10 @@ use zot_ports::{
     metadata::{MetadataStore, RawValue, retry_for_value},
     writers::ProcessAddress,
 };
+use zot_storage::{Error, Result, tables::StartsTable};
 use zot_timing::{now_unix_ms, rfc3339};
 
 use super::{WriterGuard, heartbeat::LAST_START};
-use crate::{Error, Result, tables::StartsTable};
 
 /// The most tokens in the database. Of processes that start together, any may write to the bucket
 /// last.

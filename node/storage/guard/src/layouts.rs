@@ -13,9 +13,9 @@ use zot_ports::{
     BlobKey,
     layouts::{IndexStamp, LayoutBlob, LayoutChange, LayoutStore},
 };
+use zot_storage::Result;
 
 use super::{GuardState, WriterGuard, unconfirmed};
-use crate::Result;
 
 #[derive(Debug)]
 struct GuardedLayouts {
@@ -31,7 +31,7 @@ impl WriterGuard {
         Arc::new(GuardedLayouts { layouts, guard: Arc::clone(self), is_for_rescue: false })
     }
 
-    /// Wraps `layouts` for [rescued pushes](crate::ImageLayouts::rescue_pushes_to). Without the
+    /// Wraps `layouts` for [rescued pushes](zot_storage::ImageLayouts::rescue_pushes_to). Without the
     /// database nothing can be confirmed, so it is enough that this process has joined, and has found
     /// no second writer since.
     pub fn guard_rescue(self: &Arc<Self>, layouts: Arc<dyn LayoutStore>) -> Arc<dyn LayoutStore> {

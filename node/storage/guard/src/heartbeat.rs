@@ -11,8 +11,7 @@ use zot_ports::{
     metadata::{MetadataStore, RawValue, RowChange},
     writers::{HeartbeatBucket, ProcessAddress},
 };
-
-use crate::{Result, format::complete_version, tables::HeartbeatTable};
+use zot_storage::{Result, format::complete_version, tables::HeartbeatTable};
 
 /// Rows read at a time.
 const ROWS_PAGE: usize = 1000;
