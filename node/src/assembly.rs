@@ -1,4 +1,4 @@
-//! Assembles a node: its stores, the registries around them, and its jobs.
+//! Assembles a node: its stores, and the registries around them.
 
 use std::{collections::BTreeMap, marker, path::PathBuf, sync::Arc, time::Duration};
 
@@ -6,7 +6,6 @@ use futures::{
     FutureExt as _, StreamExt as _,
     stream::{self, BoxStream, FuturesUnordered},
 };
-use tokio::sync::watch;
 use zot_blob_cache::BlobCache;
 use zot_cluster::UsedStores;
 use zot_config::{Config, storage::StoreConfig};
@@ -14,24 +13,19 @@ use zot_contract::{BoxError, Registry, RegistryChanges};
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_ports::drivers::Progress;
-use zot_projects::ProjectDirectory;
+use zot_projects::{ProjectDirectory, ProjectSnapshot};
 use zot_replication::{ReplicatedStores, Replicator};
-use zot_runtime::{
-    schedule::{JobJournal, ProcessRoles},
-    tasks::BackgroundTasks,
-};
+use zot_runtime::{schedule::JobJournal, tasks::BackgroundTasks};
 use zot_storage::{ChangeWatchers, Engine, RepositoryLimit};
 use zot_sync::PullThrough;
 
 use crate::{
     OpenStoreError, RepositoryOwnership,
-    admin::{self, NodeAdministration},
     events::EventHub,
     gates::{
         FirstQuorum, GuardedRegistry, PrivateCopies, PrivateReads, ReservedNames, RoutedRegistry,
         route_of,
     },
-    jobs,
     project_markers::{MarkedRegistry, ProjectMarkers},
     repositories::all_repositories,
     retention::{ForecastCache, RetentionPreviews},
@@ -196,23 +190,21 @@ impl StorageNode {
     /// Counts the space of projects from the start, also in a command, which runs no jobs.
     async fn with_project_quotas(self, config: &Config) -> Result<Self, OpenStoreError> {
         if self.projects.is_enabled() {
-            let applied = quotas::apply(&self, config, &self.projects.current()).await;
+            let applied = self.apply_quotas(config, &self.projects.current()).await;
             applied.map_err(|error| OpenStoreError::new("projects", error))?;
         }
         Ok(self)
     }
 
-    /// Starts the jobs of the stores among `tasks`, and listens for commands. `roles` say which
-    /// jobs this process runs. The node was opened with `config`, and applies later `configurations`.
-    pub fn run_jobs(
-        self: &Arc<Self>,
+    /// Gives each store the limits of a configuration and of its projects.
+    pub(crate) async fn apply_quotas(
+        &self,
         config: &Config,
-        configurations: watch::Receiver<Arc<Config>>,
-        tasks: &BackgroundTasks,
-        roles: Arc<dyn ProcessRoles>,
-    ) {
-        admin::start(NodeAdministration::new(self, Arc::clone(&roles)), config, tasks);
-        jobs::start(self, config, configurations, tasks, roles);
+        projects: &Arc<ProjectSnapshot>,
+    ) -> Result<(), BoxError> {
+        let has =
+            |store: &OpenedStore, name: &RepositoryName| std::ptr::eq(self.store_of(name), store);
+        quotas::apply(&self.sections(config), &has, config, projects).await
     }
 
     /// Returns once this process has to end, because it turned out to run on a copy of the database

@@ -4,6 +4,7 @@
 //! | file | has |
 //! |---|---|
 //! | `assembly.rs` | builds a node from its configuration; start here |
+//! | `startup.rs` | starts its jobs and its control socket |
 //! | `stores/` | opens the configured stores, and gives them their quotas, rules and upstreams |
 //! | `gates/` | the registries around the stores: routing, ownership, signed claims |
 //! | `jobs/` | scheduled jobs; `reload.rs` applies a changed configuration |
@@ -29,6 +30,7 @@ mod repositories;
 mod retention;
 mod scans;
 mod shared_rules;
+mod startup;
 mod stores;
 
 pub use admin::{

@@ -16,7 +16,7 @@ use zot_storage::QuotaUsage;
 use zot_sync::{RegistryCopier, TrafficTotals};
 use zot_timing::{milliseconds, unix_ms};
 
-use crate::StorageNode;
+use crate::{StorageNode, retention::latest_forecast};
 
 /// How long the web UI waits for the list of images that wait.
 const LISTED_WITHIN: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ impl StorageNode {
             self.pull_through().copies().iter().map(|copying| upstream(copying)).collect();
         let traffic = self.pull_through().traffic().into_iter().map(traffic).collect();
         let (forecast, spaces, (held_back, is_held_back_cut), deleted_upstream) = tokio::join!(
-            self.forecasts().latest(&self),
+            latest_forecast(&self),
             self.limited_spaces(),
             self.held_back(),
             self.deleted_upstream()

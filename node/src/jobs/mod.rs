@@ -2,6 +2,7 @@
 
 pub(crate) mod adoption;
 mod cooldown;
+mod quota_usage;
 mod reload;
 mod scheduled_sync;
 mod scrub;

@@ -12,7 +12,7 @@ use zot_projects::ProjectSnapshot;
 use zot_runtime::{schedule::Scheduler, tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::ProjectQuota;
 
-use super::{cooldown, scheduled_sync};
+use super::{cooldown, quota_usage, scheduled_sync};
 use crate::{
     StorageNode, events,
     stores::{quotas, upstreams},
@@ -191,7 +191,7 @@ impl ReloadedPart {
                     .iter()
                     .for_each(|store| store.retention.collector.remember_deletions(is_on));
             }
-            Self::Quotas => quotas::apply(node, config, projects).await?,
+            Self::Quotas => node.apply_quotas(config, projects).await?,
             Self::ImmutableTags => node.tag_rules().configure(config)?,
             Self::Webhooks => node.events().configure(config)?,
             Self::Retention => {
@@ -222,7 +222,7 @@ impl ReloadedPart {
                 cooldown::start(node, &scheduler);
             }
             Self::Quotas => {
-                quotas::start(node, &scheduler, &tasks, is_reload);
+                quota_usage::start(node, &scheduler, &tasks, is_reload);
                 scheduled_sync::start_trimming(node, &scheduler);
             }
             Self::Webhooks => events::start(node, &scheduler, &tasks),

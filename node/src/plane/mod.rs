@@ -19,7 +19,7 @@ mod state_disk;
 mod storage_record;
 mod store_proof;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
@@ -56,7 +56,10 @@ pub use self::{
     ownership::RepositoryOwnership, starting::StartingPlane,
 };
 pub(crate) use self::{
-    check::check, named_nodes::dialer, revoker::PlaneRevoker, storage_record::ClusterStorageRecord,
+    check::check,
+    named_nodes::dialer,
+    revoker::PlaneRevoker,
+    storage_record::{ClusterStorageRecord, state_directory},
 };
 
 /// The pause before the leader is asked again whether this node's storage is that of the cluster.
@@ -352,11 +355,6 @@ async fn confirm(consensus: &Consensus) -> Result<(), zot_consensus::ConsensusEr
             Err(_) => sleep(CONFIRMED_EVERY).await,
         }
     }
-}
-
-/// The directory of this node's part of the cluster's state.
-pub(crate) fn state_directory(config: &Config, cluster: &ClusterConfig) -> PathBuf {
-    storage_record::lasting_state_directory(config, cluster).unwrap_or_else(|| "_cluster".into())
 }
 
 fn options(

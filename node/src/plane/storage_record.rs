@@ -95,6 +95,11 @@ pub(super) fn lasting_state_directory(config: &Config, cluster: &ClusterConfig) 
     cluster.directory.clone().or_else(own)
 }
 
+/// The directory of this node's part of the cluster's state.
+pub(crate) fn state_directory(config: &Config, cluster: &ClusterConfig) -> PathBuf {
+    lasting_state_directory(config, cluster).unwrap_or_else(|| "_cluster".into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,31 +4,19 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use zot_cluster::{AppliedPolicy, RemovalForecast, RepositoryRemovals};
 use zot_contract::BoxError;
 use zot_maintenance::{GarbageCollectionPlan, RetentionRules};
 use zot_oci::RepositoryName;
-use zot_runtime::{
-    tasks::{BackgroundTasks, DeduplicatedTasks},
-    telemetry::chain,
-};
 use zot_timing::unix_ms;
 
 use super::{held_until, next_run};
 use crate::StorageNode;
-
-/// How long a forecast is good.
-const GOOD_FOR: Duration = Duration::from_secs(30);
-
-/// How long a caller waits for the first forecast. Later, it gets the last one at once.
-const WAIT: Duration = Duration::from_millis(15);
 
 /// The tags of a repository that are named.
 const NAMED_TAGS: usize = 5;
@@ -36,56 +24,15 @@ const NAMED_TAGS: usize = 5;
 /// How long repositories may be examined for one forecast.
 const FORECAST_MAX: Duration = Duration::from_secs(10);
 
-/// The last forecast, and the one that is being made.
-pub(crate) struct ForecastCache {
-    last: Mutex<Option<(Instant, RemovalForecast)>>,
-    next: DeduplicatedTasks<(), ()>,
-}
-
-impl ForecastCache {
-    /// Forecasts are made among `tasks`.
-    pub(crate) fn new(tasks: BackgroundTasks) -> Self {
-        let next = DeduplicatedTasks::new("forecast-removals", tasks);
-        Self { last: Mutex::default(), next }
+/// Returns the newest forecast; nothing if the first one takes a while, and if nothing is ever
+/// removed.
+pub(crate) async fn latest_forecast(node: &Arc<StorageNode>) -> Option<RemovalForecast> {
+    if node.stores().iter().all(|store| store.garbage.is_none()) {
+        return None;
     }
-
-    /// Returns the newest forecast; nothing if the first one takes a while, and if nothing is ever
-    /// removed.
-    pub(crate) async fn latest(&self, node: &Arc<StorageNode>) -> Option<RemovalForecast> {
-        if node.stores().iter().all(|store| store.garbage.is_none()) {
-            return None;
-        }
-        let is_good = self.last.lock().as_ref().is_some_and(|(made, _)| made.elapsed() < GOOD_FOR);
-        let last = || self.last.lock().as_ref().map(|(_, forecast)| forecast.clone());
-        if !is_good {
-            let node = Arc::clone(node);
-            let next = self.next.begin((), async move { node.forecasts().renew(&node).await });
-            if last().is_none() {
-                timeout(WAIT, next.result()).await.ok();
-            }
-        }
-        last()
-    }
-
-    /// Forgets the last forecast, because the policies have changed.
-    pub(crate) fn forget(&self) {
-        *self.last.lock() = None;
-    }
-
-    async fn renew(&self, node: &StorageNode) {
-        match foresee(node).await {
-            Ok(forecast) => *self.last.lock() = Some((Instant::now(), forecast)),
-            Err(error) => {
-                tracing::warn!(error = %chain(&*error), "could not forecast what garbage collection will remove")
-            }
-        }
-    }
-}
-
-impl fmt::Debug for ForecastCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ForecastCache").field("last", &self.last).finish_non_exhaustive()
-    }
+    let examined = Arc::clone(node);
+    let renewal = async move { examined.forecasts().store(foresee(&examined).await) };
+    node.forecasts().latest(Box::pin(renewal)).await
 }
 
 /// Gathers what the next runs will remove from the repositories of this node.

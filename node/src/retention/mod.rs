@@ -16,7 +16,9 @@ mod fault_log;
 mod fault_tests;
 mod faults;
 mod forecast;
+mod forecast_cache;
 mod garbage;
+mod garbage_jobs;
 mod preview;
 mod rules;
 #[cfg(test)]
@@ -51,8 +53,10 @@ use rules::KeepRules;
 
 pub(crate) use combined::CombinedRetention;
 pub(crate) use fault_log::log_faults;
-pub(crate) use forecast::ForecastCache;
-pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY, next_run, start, start_upgrading};
+pub(crate) use forecast::latest_forecast;
+pub(crate) use forecast_cache::ForecastCache;
+pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY};
+pub(crate) use garbage_jobs::{next_run, start, start_upgrading};
 pub(crate) use preview::{CollectingStore, RetentionPreviews};
 
 /// The policies of a store. The first one that matches a repository decides.

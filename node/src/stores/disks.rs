@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 use zot_config::{Config, ConfigWarning, KeyPath};
 use zot_process::ConfigFindings;
 
-use crate::{plane, stores};
+use crate::{plane::state_directory, stores};
 
 /// Returns the local directories in which a node keeps images. Every process shows those of its
 /// logs itself.
@@ -16,7 +16,7 @@ pub(crate) fn directories(config: &Config) -> BTreeSet<PathBuf> {
         .filter_map(|(_, store)| stores::own_directory(config, store))
         .collect();
     found.extend(config.storage.all.blob_cache.as_ref().map(|cache| cache.directory.clone()));
-    found.extend(config.cluster.as_ref().map(|cluster| plane::state_directory(config, cluster)));
+    found.extend(config.cluster.as_ref().map(|cluster| state_directory(config, cluster)));
     let sync = config.extensions.sync.as_ref().filter(|sync| sync.enable);
     found.extend(sync.and_then(|sync| sync.download_dir.clone()));
     found.extend(config.extensions.enabled_replication().and_then(|it| it.download_dir.clone()));

@@ -1,38 +1,18 @@
 //! Storage quotas for projects, for groups of repositories (`storage.quotas`) and for each repository
 //! (`storage.maxRepoBytes`), and the size limit of the pull-through cache.
 
-use std::{
-    collections::HashMap,
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::HashMap, io, sync::Arc};
 
 use zot_config::{
     Config, InvalidRepositoryPattern, RepositoryPatternList, SpaceShare, storage::StoreConfig,
 };
+use zot_contract::BoxError;
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_projects::ProjectSnapshot;
-use zot_runtime::{
-    schedule::{BoxError, Job, JobContext, JobReport, JobScope, JobTiming, Scheduler},
-    tasks::BackgroundTasks,
-};
 use zot_storage::{ProjectQuota, QuotaCounters, SpaceQuota};
 
-use crate::{StorageNode, retention};
-
-/// How often everything is counted again.
-const COUNT_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// The longest pause between two checks whether a count is due or was interrupted.
-const POLL_EVERY: Duration = Duration::from_secs(60 * 60);
-
-/// The longest that one count may take.
-const COUNT_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+use super::OpenedStore;
 
 /// The quotas of a store. The first one that matches a repository decides.
 pub(crate) fn quotas(
@@ -77,18 +57,19 @@ pub(crate) fn project_quotas(projects: &ProjectSnapshot) -> Vec<ProjectQuota> {
 /// all stores keep their limits.
 #[boxed]
 pub(crate) async fn apply(
-    node: &StorageNode,
+    sections: &[(&OpenedStore, &StoreConfig)],
+    has: &(dyn Fn(&OpenedStore, &RepositoryName) -> bool + Sync),
     config: &Config,
     projects: &Arc<ProjectSnapshot>,
 ) -> Result<(), BoxError> {
     let mut limits = Vec::new();
-    for (store, section) in node.sections(config) {
+    for &(store, section) in sections {
         let mut counted = project_quotas(projects);
         counted.retain(|project| {
             // A route decides about the names below it, and not about its own name.
             let names = [project.name.clone(), format!("{}/x", project.name)];
             let mut names = names.into_iter().filter_map(|name| name.parse().ok());
-            names.any(|name: RepositoryName| std::ptr::eq(node.store_of(&name), store))
+            names.any(|name: RepositoryName| has(store, &name))
         });
         let places: HashMap<String, usize> =
             counted.iter().map(|project| project.name.clone()).zip(0..).collect();
@@ -122,75 +103,6 @@ pub(crate) fn size_of_copies(config: &Config, store: &StoreConfig) -> io::Result
         }
         Some(SpaceShare::Size(size)) => Ok(Some(size.bytes())),
         None => Ok(None),
-    }
-}
-
-/// Starts what keeps the usage of quotas up to date, if there are any. If they `have_changed`, it
-/// counts everything anew: a quota may return after a time in which nothing counted for it.
-pub(crate) fn start(
-    node: &Arc<StorageNode>,
-    scheduler: &Scheduler,
-    tasks: &BackgroundTasks,
-    have_changed: bool,
-) {
-    let engines = || node.stores().iter().map(|store| &store.engine);
-    for engine in
-        engines().filter(|it| it.quotas.has_quotas() || it.cache_size.has_size_of_copies())
-    {
-        let (engine, stop) = (engine.clone(), tasks.stop());
-        tasks.spawn("save-quota-usage", async move {
-            let saving = futures::future::join3(
-                engine.quotas.keep_saving_usage(),
-                engine.quotas.keep_announcing(&engine.events),
-                engine.cache_size.keep_saving_usage(),
-            );
-            stop.run_until_cancelled(saving).await;
-        });
-    }
-    for store in node.stores().iter().filter(|store| store.engine.quotas.counts_open_uploads()) {
-        let (engine, stop) = (store.engine.clone(), tasks.stop());
-        tasks.spawn("count-open-uploads", async move {
-            stop.run_until_cancelled(engine.upload_manager().keep_counting_open_uploads()).await;
-        });
-    }
-    if engines().any(|engine| engine.quotas.has_quotas()) {
-        retention::start_upgrading(node, scheduler);
-        // At once, because a new quota refuses nothing before its first count.
-        scheduler
-            .start(
-                CountQuotas { node: Arc::clone(node), is_due: have_changed.into() },
-                JobTiming { period: POLL_EVERY, run_max: COUNT_MAX },
-            )
-            .now();
-    }
-}
-
-/// Counts what the repositories of each quota have.
-struct CountQuotas {
-    node: Arc<StorageNode>,
-    /// Whether the next run counts, however recent the last count is.
-    is_due: AtomicBool,
-}
-
-impl Job for CountQuotas {
-    const NAME: &'static str = "count-quotas";
-    const SCOPE: JobScope = JobScope::Leader;
-
-    async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
-        let every = if self.is_due.load(Ordering::Relaxed) { Duration::ZERO } else { COUNT_EVERY };
-        let mut counted = 0;
-        for store in self.node.stores() {
-            store.engine.quotas.count_new_projects().await?;
-            if store.engine.layouts.is_indexed().await? {
-                counted += usize::from(store.engine.quotas.recount_quotas(every).await?);
-            }
-        }
-        self.is_due.store(false, Ordering::Relaxed);
-        Ok(match counted {
-            0 => JobReport::nothing(),
-            1 => JobReport::did("counted the content of 1 store"),
-            _ => JobReport::did(format!("counted the content of {counted} stores")),
-        })
     }
 }
 

@@ -55,6 +55,11 @@ fn circles_of_files(sources: &[(String, String)]) -> Vec<String> {
     let mut crates: BTreeMap<&str, BTreeMap<ModulePath, &str>> = BTreeMap::new();
     for (path, text) in sources.iter().filter(|(path, _)| is_product(path)) {
         let Some((root, _)) = path.rsplit_once("src/") else { continue };
+        // Beside a library, it is a crate of its own, and would hide the library's re-exports.
+        let library = format!("{root}src/lib.rs");
+        if path.ends_with("src/main.rs") && sources.iter().any(|(other, _)| *other == library) {
+            continue;
+        }
         let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
         crates.entry(root).or_default().insert(module_of(path), product);
     }
@@ -214,6 +219,7 @@ fn a_circle_of_files_is_found_behind_re_exports() {
         source("b/mod.rs", "pub use d::D;\nuse e::E;"),
         source("b/d.rs", "use crate::c::{self, C};"),
         source("b/e.rs", "use super::B;"),
+        source("main.rs", "fn main() {}"),
     ];
     assert_eq!(circles_of_files(&sources), ["x/src: a, b::d, c"]);
     assert!(circles_of_files(&sources[1..]).is_empty());
