@@ -1,5 +1,20 @@
 //! The table of operations. Each row has the parameters, the items of the result, the route, the
 //! permission and the processes that execute it.
+//!
+//! Some features also have a registry call. It serves clients whose permissions cover only one
+//! repository, under the gates and limits of a request, and older gateways depend on it. An operation
+//! needs an administrator, has no such limits, and older commands depend on it. So neither can
+//! replace the other, and both only present the result of one function:
+//!
+//! | operation | call | implementation |
+//! |---|---|---|
+//! | `ListEarlierTags` | `list_past_tags` | `TagHistory::pages` |
+//! | `RestoreTag`, `RestoreTags` | `restore_past_tag` | `TagHistory::restore` |
+//! | `PlanRetention` | `preview_retention` | `RetentionPlan::compute` |
+//! | `AcceptImages` | `accept_image` | `PullThrough::accept` |
+//!
+//! Likewise, `BackgroundActivity` sums up what `ListCopies` and `ShowReplication` list: the results of
+//! `RegistryCopier::states` and `Replicator::status`. Older gateways request it for the web UI.
 
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};

@@ -7,7 +7,7 @@ use zot_oci::RepositoryName;
 use zot_runtime::telemetry::AUDITED;
 
 use super::execute::NodeAdministration;
-use crate::{repositories::all_repositories, stores::OpenedStore};
+use crate::{repositories::all_repositories, retention::RetentionPlan, stores::OpenedStore};
 
 impl NodeAdministration {
     /// Decides about the tags of all repositories, or of one, as the next run does.
@@ -29,9 +29,8 @@ impl NodeAdministration {
                     done: done as u64,
                     all: names.len() as u64,
                 });
-                let decisions = store.retention.plan_retention(&rules, name).await?;
-                let freed = store.retention.collector.freed_by(&rules, name, &decisions).await?;
-                let hold = store.retention.retention_hold(&rules, name, &decisions).await?;
+                let RetentionPlan { decisions, freed, hold } =
+                    RetentionPlan::compute(&store.retention, &rules, name).await?;
                 let held_until_unix_ms = hold.map(|hold| hold.until_unix_ms);
                 for (decision, bytes) in decisions.into_iter().zip(freed) {
                     responses.item(&decided(decision, bytes, held_until_unix_ms)).await?;

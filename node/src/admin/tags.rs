@@ -1,5 +1,6 @@
 //! `zot tags`: tag history and restore.
 
+use futures::TryStreamExt as _;
 use zot_admin::{AdminProgress, AdminResponses, RestoredTag, RestoredTagCounts};
 use zot_contract::{BoxError, CallContext, CallSubject, RequestId};
 use zot_oci::{Digest, RepositoryName, Tag};
@@ -18,21 +19,14 @@ impl NodeAdministration {
         tag: Option<Tag>,
         responses: &AdminResponses,
     ) -> Result<(), BoxError> {
-        let engine = &self.node.store_of(repository).engine;
-        let mut after = tag.clone().map(|tag| (tag, 0));
-        loop {
-            let page = engine.tag_history().past_tags(repository, after.take()).await?;
-            after = page.last().map(|last| (last.tag.clone(), last.replaced_unix_ms));
+        let history = self.node.store_of(repository).engine.tag_history();
+        let mut pages = history.pages(repository, tag.as_ref());
+        while let Some(page) = pages.try_next().await? {
             for past in page {
-                if tag.as_ref().is_some_and(|tag| past.tag != *tag) {
-                    return Ok(());
-                }
                 responses.item(&past).await?;
             }
-            if after.is_none() {
-                return Ok(());
-            }
         }
+        Ok(())
     }
 
     pub(super) async fn restore_tag(

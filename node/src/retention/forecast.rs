@@ -15,7 +15,7 @@ use zot_maintenance::{GarbageCollectionPlan, RetentionRules};
 use zot_oci::RepositoryName;
 use zot_timing::unix_ms;
 
-use super::{held_until, next_run};
+use super::{RetentionPlan, held_until, next_run};
 use crate::StorageNode;
 
 /// The tags of a repository that are named.
@@ -120,7 +120,8 @@ impl ForecastInProgress<'_> {
                 self.forecast.is_whole = false;
                 return Ok(());
             }
-            let decisions = store.retention.plan_retention(rules, &name).await?;
+            let RetentionPlan { decisions, freed, hold } =
+                RetentionPlan::compute(&store.retention, rules, &name).await?;
             let going = || decisions.iter().filter(|decision| !decision.keeps);
             let gone_tags = || going().filter_map(|decision| decision.tag.as_ref());
             let tags = gone_tags().count() as u64;
@@ -131,8 +132,6 @@ impl ForecastInProgress<'_> {
             if going().next().is_none() {
                 continue;
             }
-            let freed = store.retention.collector.freed_by(rules, &name, &decisions).await?;
-            let hold = store.retention.retention_hold(rules, &name, &decisions).await?;
             let removals = self.removals.entry(name).or_default();
             removals.named = gone_tags().take(NAMED_TAGS).map(ToString::to_string).collect();
             removals.held_until_unix_ms = held_until(hold, &decisions).unwrap_or_default();

@@ -19,6 +19,7 @@ mod forecast;
 mod forecast_cache;
 mod garbage;
 mod garbage_jobs;
+mod plan;
 mod preview;
 mod rules;
 #[cfg(test)]
@@ -57,6 +58,7 @@ pub(crate) use forecast::latest_forecast;
 pub(crate) use forecast_cache::ForecastCache;
 pub(crate) use garbage::{GarbageSettings, SWEEP_EVERY};
 pub(crate) use garbage_jobs::{next_run, start, start_upgrading};
+pub(crate) use plan::RetentionPlan;
 pub(crate) use preview::{CollectingStore, RetentionPreviews};
 
 /// The policies of a store. The first one that matches a repository decides.

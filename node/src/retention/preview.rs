@@ -14,7 +14,7 @@ use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
 use zot_runtime::schedule::JobJournal;
 
-use super::{GarbageSettings, held_until};
+use super::{GarbageSettings, RetentionPlan, held_until};
 use crate::gates::route_of;
 
 /// The most previews that run at a time. Each reads a whole repository.
@@ -83,9 +83,8 @@ impl RetentionPreviews {
             return Ok(preview);
         }
         let _turn = self.turns.acquire().await.map_err(RegistryError::internal)?;
-        let decisions = retention.plan_retention(&rules, name).await?;
-        let freed = retention.collector.freed_by(&rules, name, &decisions).await?;
-        let hold = retention.retention_hold(&rules, name, &decisions).await?;
+        let RetentionPlan { decisions, freed, hold } =
+            RetentionPlan::compute(retention, &rules, name).await?;
         preview.held_until_unix_ms = held_until(hold, &decisions);
         for (decision, bytes) in decisions.into_iter().zip(freed) {
             let is_tag = decision.tag.is_some();

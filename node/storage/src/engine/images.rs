@@ -92,18 +92,13 @@ impl Images for Engine {
         repository: &RepositoryName,
         tag: Option<&Tag>,
     ) -> Result<Vec<PastTag>> {
-        let (mut newest, mut after) = (Vec::new(), tag.map(|tag| (tag.clone(), 0)));
-        for _ in 0..PAST_PAGES_MAX {
-            let page = self.tag_history().past_tags(repository, after).await?;
-            let is_asked_for = |past: &PastTag| tag.is_none_or(|tag| past.tag == *tag);
-            let next = page.last().filter(|last| page.len() == PAST_TAGS_MAX && is_asked_for(last));
-            after = next.map(|last| (last.tag.clone(), last.replaced_unix_ms));
-            newest.extend(page.into_iter().filter(is_asked_for));
+        let history = self.tag_history();
+        let mut pages = history.pages(repository, tag).take(PAST_PAGES_MAX);
+        let mut newest = Vec::new();
+        while let Some(page) = pages.next().await {
+            newest.extend(page?);
             newest.sort_by_key(|past| std::cmp::Reverse(past.replaced_unix_ms));
             newest.truncate(PAST_TAGS_MAX);
-            if after.is_none() {
-                break;
-            }
         }
         Ok(newest)
     }

@@ -3,9 +3,13 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 use zot_contract::{
-    CallContext, ManifestOrigin, ManifestPush, PAST_TAGS_MAX, PastTag, RegistryError, Result,
-    TagPush,
+    CallContext, ManifestOrigin, ManifestPush, OriginalPush, PAST_TAGS_MAX, PastTag, RegistryError,
+    Result, TagPush,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
@@ -15,6 +19,7 @@ use super::writer::ManifestWriter;
 use crate::{
     RETENTION,
     content::ContentStore,
+    engine::uploads::detached,
     tables::{
         RetentionTable, TagHistoryTable,
         rows::{ManifestRow, PastTagRow, RetentionRow, TagRow},
@@ -23,6 +28,29 @@ use crate::{
 
 /// How long retention leaves a repository alone after a user has restored tags that it had removed.
 pub const RESTORED_FOR: Duration = Duration::from_secs(72 * 60 * 60);
+
+/// Tags that are to point to an earlier manifest again.
+pub(super) struct TagRestore {
+    digest: Digest,
+    tags: Vec<TagPush>,
+    pub(super) pushed_by: String,
+    /// The push time that the tags keep. Without it, they count as pushed now.
+    pub(super) original: Option<OriginalPush>,
+    /// Whether retention had removed them. Its next run would do so again, unless a hold begins.
+    pub(super) holds_retention: bool,
+}
+
+impl TagRestore {
+    /// A restore that counts as a new push by the call's subject.
+    pub(super) fn new(cx: &CallContext, digest: Digest, tags: Vec<TagPush>) -> Self {
+        let pushed_by = cx.subject.name().to_owned();
+        Self { digest, tags, pushed_by, original: None, holds_retention: false }
+    }
+}
+
+pub(super) fn was_removed_by_retention(past: &PastTagRow) -> bool {
+    past.was_deleted && past.replaced_by == RETENTION
+}
 
 /// The earlier values of the tags of a store.
 #[derive(Debug, Clone)]
@@ -83,6 +111,24 @@ impl TagHistory {
         Ok(found)
     }
 
+    /// Lists the earlier values of one tag, or of all, in result pages of [`Self::past_tags`].
+    pub fn pages<'a>(
+        &'a self,
+        repository: &'a RepositoryName,
+        tag: Option<&'a Tag>,
+    ) -> BoxStream<'a, crate::Result<Vec<PastTag>>> {
+        let start = tag.map(|tag| (tag.clone(), 0));
+        let pages = stream::try_unfold(Some(start), move |next| async move {
+            let Some(after) = next else { return Ok(None) };
+            let mut page = self.past_tags(repository, after).await?;
+            page.retain(|past| tag.is_none_or(|tag| past.tag == *tag));
+            let last = page.last().filter(|_| page.len() == PAST_TAGS_MAX);
+            let next = last.map(|last| Some((last.tag.clone(), last.replaced_unix_ms)));
+            Ok(Some((page, next)))
+        });
+        pages.boxed()
+    }
+
     /// Points a tag to a manifest that the repository has, or had until a client deleted it. The
     /// deleted images of an index come back with it.
     ///
@@ -96,7 +142,9 @@ impl TagHistory {
         tag: &Tag,
         digest: &Digest,
     ) -> Result<()> {
-        self.restore_manifest(cx, repository, digest, vec![tag.clone().into()]).await
+        self.restore(cx, repository, TagRestore::new(cx, *digest, vec![tag.clone().into()]))
+            .await
+            .map(drop)
     }
 
     /// Does the same with the last earlier value of the tag, unless `digest` names another manifest.
@@ -113,44 +161,45 @@ impl TagHistory {
         let last = self.content.tag_history(repository, tag).await?.pop();
         let earlier = last.as_ref().map(|last| last.tag.target()).transpose()?;
         let Some(digest) = digest.or(earlier) else { return Ok(None) };
-        let held_until_unix_ms = match &last {
-            Some(last) => self.hold_retention(repository, last).await?,
-            None => None,
-        };
-        self.restore_tag(cx, repository, tag, &digest).await?;
-        Ok(Some((digest, held_until_unix_ms)))
+        let mut restore = TagRestore::new(cx, digest, vec![tag.clone().into()]);
+        restore.holds_retention = last.is_some_and(|last| was_removed_by_retention(&last));
+        Ok(Some((digest, self.restore(cx, repository, restore).await?)))
     }
 
-    /// Begins a retention hold if retention had removed a tag, because its next run would do so
-    /// again. Returns the end of the hold.
-    pub(super) async fn hold_retention(
-        &self,
-        repository: &RepositoryName,
-        past: &PastTagRow,
-    ) -> crate::Result<Option<u64>> {
-        if !past.was_deleted || past.replaced_by != RETENTION {
-            return Ok(None);
-        }
-        self.note_restored(repository).await.map(Some)
-    }
-
-    /// Points several tags to a manifest at once.
-    pub(crate) async fn restore_manifest(
+    /// Carries out every restore, whether of a client or of a command: they only differ in how they
+    /// choose it. Returns the end of the retention hold, if that began.
+    #[boxed]
+    pub(super) async fn restore(
         &self,
         cx: &CallContext,
         repository: &RepositoryName,
-        digest: &Digest,
-        tags: Vec<TagPush>,
-    ) -> Result<()> {
-        for push in self.restoring_pushes(repository, digest, tags).await? {
-            self.manifest_writer.clone().put(cx, repository, push).await?;
-        }
-        Ok(())
+        restore: TagRestore,
+    ) -> Result<Option<u64>> {
+        let TagRestore { digest, tags, pushed_by, original, holds_retention } = restore;
+        let mut images = self.restoring_pushes(repository, &digest, tags).await?;
+        let own = images.pop().map(|push| ManifestPush { original, ..push });
+        let held_until_unix_ms =
+            if holds_retention { Some(self.note_restored(repository).await?) } else { None };
+        let writer = self.manifest_writer.clone();
+        let cx = cx.clone();
+        let repository = repository.clone();
+        detached(async move {
+            // Only the last push completes the operation.
+            let step = CallContext { operation: None, ..cx.clone() };
+            for image in images {
+                writer.push_manifest(&step, &repository, image, pushed_by.clone()).await?;
+            }
+            if let Some(push) = own {
+                writer.push_manifest(&cx, &repository, push, pushed_by).await?;
+            }
+            Ok(held_until_unix_ms)
+        })
+        .await
     }
 
     /// Returns the pushes that restore a manifest with its deleted images. Its own is the last.
     #[boxed]
-    pub(super) async fn restoring_pushes(
+    async fn restoring_pushes(
         &self,
         repository: &RepositoryName,
         digest: &Digest,

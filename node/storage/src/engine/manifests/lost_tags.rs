@@ -11,7 +11,7 @@ use zot_contract::{CallContext, RegistryError, Result, TagPush, TagRule};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 
-use super::history::TagHistory;
+use super::history::{TagHistory, TagRestore};
 use crate::{
     RETENTION,
     tables::{
@@ -153,8 +153,8 @@ impl TagHistory {
         while let Some(some) = left.pop() {
             let pushes =
                 some.iter().map(|tag| TagPush { tag: tag.clone(), rule: TagRule::New }).collect();
-            match self.restore_manifest(cx, name, &digest, pushes).await {
-                Ok(()) => restored.tags += some.len(),
+            match self.restore(cx, name, TagRestore::new(cx, digest, pushes)).await {
+                Ok(_) => restored.tags += some.len(),
                 // One of them exists, or is immutable. The others come one at a time.
                 Err(RegistryError::TagExists { .. } | RegistryError::TagImmutable { .. })
                     if some.len() > 1 =>

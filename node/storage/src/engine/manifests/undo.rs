@@ -6,7 +6,7 @@ use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_ports::metadata::TableRow;
 
-use super::history::TagHistory;
+use super::history::{TagHistory, TagRestore, was_removed_by_retention};
 use crate::tables::{
     SchemaTable, TagHistoryTable,
     rows::{ImageOrigin, TagRow, is_push_time_exact},
@@ -39,33 +39,23 @@ impl TagHistory {
             && past.row.was_deleted
             && tag.rule != TagRule::Existing
             && self.content.tagged_digest(repository, &tag.tag).await?.is_none();
-        let (mut cx, mut pusher, mut original) = (cx.clone(), cx.subject.name().to_owned(), None);
-        if is_undo {
-            tag.rule = TagRule::New;
-            // A copy from an upstream stays one, so that later copies may move it.
-            cx.is_internal = past.row.tag.provenance() == ImageOrigin::Copied;
-            pusher.clone_from(&past.row.tag.pushed_by);
-            original = Some(self.original_push(&past.row.tag).await?);
+        if !is_undo {
+            return self
+                .restore(cx, repository, TagRestore::new(cx, *digest, vec![tag]))
+                .await
+                .map(drop);
         }
-        let mut pushes = self.restoring_pushes(repository, digest, vec![tag]).await?.into_iter();
-        if is_undo {
-            self.hold_retention(repository, &past.row).await?;
-        }
-        let own = pushes.next_back();
-        // Only the last push completes the operation.
-        let step = CallContext { operation: None, ..cx.clone() };
-        for image in pushes {
-            self.manifest_writer.push_manifest(&step, repository, image, pusher.clone()).await?;
-        }
-        if let Some(mut push) = own {
-            push.original = original;
-            self.manifest_writer.push_manifest(&cx, repository, push, pusher).await?;
-        }
-        if is_undo {
-            // The tag is back, whatever happens to this entry.
-            if let Err(error) = self.content.metadata.apply([past.row.key.delete()]).await {
-                tracing::warn!(%repository, %error, "an undone deletion stays in the tag history");
-            }
+        tag.rule = TagRule::New;
+        let mut undo = TagRestore::new(cx, *digest, vec![tag]);
+        undo.pushed_by.clone_from(&past.row.tag.pushed_by);
+        undo.original = Some(self.original_push(&past.row.tag).await?);
+        undo.holds_retention = was_removed_by_retention(&past.row);
+        // A copy from an upstream stays one, so that later copies may move it.
+        let is_internal = past.row.tag.provenance() == ImageOrigin::Copied;
+        self.restore(&CallContext { is_internal, ..cx.clone() }, repository, undo).await?;
+        // The tag is back, whatever happens to this entry.
+        if let Err(error) = self.content.metadata.apply([past.row.key.delete()]).await {
+            tracing::warn!(%repository, %error, "an undone deletion stays in the tag history");
         }
         Ok(())
     }
