@@ -123,7 +123,8 @@ async fn a_new_route_accepts_no_push_until_all_nodes_have_it() {
 #[ignore = "needs S3, DynamoDB, PostgreSQL and Redis"]
 async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_no_push() {
     let (server, endpoints) = with_postgres().await;
-    let mut cluster = with_administrator().shared(&endpoints).sized(1, 3).start().await;
+    let builder = with_administrator().set("/http/auth/apikey", true);
+    let mut cluster = builder.shared(&endpoints).sized(1, 3).start().await;
     let client = cluster.gateway(0).client();
     client.patient().push_image("other/app", "v1", &image(1)).await;
     cluster.terminate().await;
@@ -142,7 +143,14 @@ async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_
             pulled.is_ok_and(|reply| reply.status == 200)
         })
         .await;
-        client.post("/v2/team/app/blobs/uploads/").await.expect(503);
+        let (upload, key, collection) = tokio::join!(
+            client.post("/v2/team/app/blobs/uploads/"),
+            client.post("/zot/auth/apikey").basic("root", "secret").body("{}"),
+            client.post("/zot/api/v1/admin/gc/run").basic("root", "secret"),
+        );
+        upload.expect(503);
+        key.expect(503);
+        assert!(collection.text().contains("has seen no quorum"), "{}", collection.text());
         assert_finds(client.base(), "problem quorum", "1 of its 3 nodes").await;
         assert!(cluster.node(CHANGED).terminate().await.success());
         cluster.node(CHANGED).set(path, right);
