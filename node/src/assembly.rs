@@ -14,6 +14,7 @@ use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_ports::drivers::Progress;
 use zot_projects::{ProjectDirectory, ProjectSnapshot};
+use zot_redis::RedisConnection;
 use zot_replication::{ReplicatedStores, Replicator};
 use zot_runtime::{schedule::JobJournal, tasks::BackgroundTasks};
 use zot_storage::{ChangeWatchers, Engine, RepositoryLimit};
@@ -73,6 +74,8 @@ pub struct StorageNode {
     scans: Option<Arc<ImageScanner>>,
     /// The cache of remote blobs, if there is one.
     blob_cache: Option<Arc<BlobCache>>,
+    /// The connection to `cluster.redis`, if that is configured.
+    pub(crate) redis: Option<RedisConnection>,
     /// The last run of each job.
     journal: JobJournal,
     /// Says what is going to be removed.
@@ -180,6 +183,7 @@ impl StorageNode {
             ownership: ownership.cloned(),
             scans,
             blob_cache: services.cache(),
+            redis: services.redis.clone(),
             journal,
             forecasts: ForecastCache::new(tasks.clone()),
             disks: disks::directories(config).into_iter().collect(),

@@ -4,11 +4,14 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
-use zot_admin::{AdminExecutor, AdminOperation, HealthDiagnosis, ProcessReport, collect_items};
+use zot_admin::{
+    AdminExecutor, AdminOperation, HealthDiagnosis, HealthFinding, ProcessReport, collect_items,
+};
 use zot_config::cluster::ClusterConfig;
 use zot_macros::boxed;
 use zot_metrics::Gauges;
 use zot_process::{ServerProcess, ServerProgram, process_report};
+use zot_redis::RedisConnection;
 use zot_rpc::notify_members;
 use zot_runtime::tasks::DeduplicatedTasks;
 
@@ -35,6 +38,8 @@ pub(crate) struct GatewayDoctor {
     cluster: Option<ClusterRegistry>,
     /// The nodes that the configuration names.
     seeds: Vec<String>,
+    /// `cluster.redis`, which this gateway may fail to reach although the nodes do.
+    redis: Option<RedisConnection>,
     /// Callers share a diagnosis, so that their number needs no limit.
     running: DeduplicatedTasks<(), HealthDiagnosis>,
 }
@@ -50,7 +55,10 @@ impl GatewayDoctor {
         let ServerProcess { config, tasks, .. } = process;
         let seeds = config.cluster.as_ref().map(ClusterConfig::node_addresses).unwrap_or_default();
         let running = DeduplicatedTasks::new("diagnose", tasks.clone());
-        let doctor = Arc::new(Self { port, nodes, cluster, seeds, running });
+        let redis = config.cluster.as_ref().and_then(|cluster| cluster.redis.as_ref());
+        // Invalid settings have ended the start before.
+        let redis = redis.and_then(|settings| RedisConnection::open(settings).ok());
+        let doctor = Arc::new(Self { port, nodes, cluster, seeds, redis, running });
         // The node of an all-in-one process reports for both.
         if process_report().role == ServerProgram::Gateway.name() {
             let reporting = Arc::clone(&doctor).keep_reporting();
@@ -93,8 +101,9 @@ impl GatewayDoctor {
             for member in cluster.view().map(|view| view.members).unwrap_or_default() {
                 addresses.push(member.address);
             }
-            let responses = survey_nodes(cluster.dialer(), addresses).await;
-            return HealthDiagnosis::of_cluster(&responses, Some(self.own_report()));
+            let (responses, own) =
+                tokio::join!(survey_nodes(cluster.dialer(), addresses), self.own_report());
+            return HealthDiagnosis::of_cluster(&responses, Some(own));
         }
         let messages = self.nodes.execute(AdminOperation::ReportHealth.into());
         match timeout(SURVEYED_WITHIN, collect_items(messages)).await {
@@ -104,8 +113,13 @@ impl GatewayDoctor {
         }
     }
 
-    fn own_report(&self) -> ProcessReport {
-        let report = process_report();
+    async fn own_report(&self) -> ProcessReport {
+        let redis = match &self.redis {
+            Some(redis) => HealthFinding::of_redis(redis.ping()).await,
+            None => None,
+        };
+        let mut report = process_report();
+        report.findings.extend(redis);
         ProcessReport { name: format!("gateway {}:{}", report.host, self.port), ..report }
     }
 
@@ -116,7 +130,7 @@ impl GatewayDoctor {
                 sleep(POLL_INTERVAL).await;
                 continue;
             };
-            let note = AdminOperation::NoteGateway(Box::new(self.own_report()));
+            let note = AdminOperation::NoteGateway(Box::new(self.own_report().await));
             notify_members(cluster.dialer(), &view, note, SURVEYED_WITHIN).await;
             sleep(REPORT_EVERY).await;
         }

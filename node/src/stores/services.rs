@@ -14,7 +14,7 @@ use crate::OpenStoreError;
 #[derive(Debug)]
 pub(crate) struct SharedStoreServices {
     pub(super) cache: Option<Arc<BlobCache>>,
-    pub(super) redis: Option<RedisConnection>,
+    pub(crate) redis: Option<RedisConnection>,
 }
 
 impl SharedStoreServices {

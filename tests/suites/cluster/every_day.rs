@@ -125,6 +125,9 @@ async fn all_nodes_are_replaced(cluster: &mut Cluster) {
     let lost = "3 of 3 are no longer members of the cluster";
     reports(|| cluster.gateways()[0].run("verify", &[]), &[lost, &correction]).await;
     reports(|| cluster.nodes()[0].verify(), &[lost]).await;
+    // Only Redis leads from the file to the new nodes.
+    let examined = [r#""name": "node-3""#, r#""name": "node-4""#, r#""name": "node-5""#];
+    reports(|| cluster.gateways()[0].run("doctor", &["--json"]), &examined).await;
     cluster.gateway(0).spawn();
     cluster.ready().await;
     cluster.gateway(0).client().patient().get_manifest(&repositories()[0], "v1").await.expect(200);

@@ -1,8 +1,9 @@
-//! The nodes of a cluster restart, get different files, hang, and lose their gateway.
+//! The nodes of a cluster restart, get different files, hang, and lose their gateway or Redis.
 
 use std::fs;
 
 use serde_json::{Value, json};
+use zot_services::Redis;
 use zot_tests::{Cluster, sandbox::Signal};
 
 use super::{assert_finds, diagnose, diagnosis, findings, has, is_healthy, settings, until};
@@ -60,4 +61,20 @@ async fn a_rolling_restart_is_no_problem_but_another_file_or_a_frozen_node_is() 
         has(found, "problem node", "node-2") && has(found, "problem different-config", "node-1")
     };
     until("the command needs no gateway", with_file, has_both).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
+async fn each_process_that_cannot_reach_redis_is_named() {
+    let mut redis = Redis::start().await;
+    let builder = settings().into_iter().fold(Cluster::builder(), |all, (at, it)| all.set(at, it));
+    let cluster = builder.sized(1, 1).set("/cluster/redis/url", redis.url()).start().await;
+    let url = cluster.gateways()[0].url();
+    redis.kill();
+    let names_both = |found: &Value| {
+        has(found, "problem redis", "node-0") && has(found, "problem redis", "\"gateway ")
+    };
+    until("both processes are named", || diagnose(&url), names_both).await;
+    redis.restart().await;
+    until("Redis is back", || diagnose(&url), is_healthy).await;
 }

@@ -1,14 +1,19 @@
 //! The table of checks, and the limits from which a measurement is a finding.
 
-use std::ops::Range;
+use std::{error::Error, ops::Range, time::Duration};
 
+use tokio::time::timeout;
 use zot_cluster::{JobRun, LimitedSpace};
+use zot_runtime::telemetry::chain;
 use zot_timing::readable;
 
 use crate::records::{FindingSeverity, HealthFinding};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// How long Redis may take to respond.
+const PINGED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A kind of finding, with its consequence and the next step.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +76,9 @@ checks! {
     STORE "store",
         "requests that need the store fail",
         "restore its disk, bucket or database. If the tables are gone, stop the registry and run `zot rebuild`";
+    REDIS "redis",
+        "browser logins may fail, uploads cannot move to another node, and each gateway counts rate limits alone",
+        "start Redis, or correct its address and password: `zot verify` checks both";
     SECOND_WRITER "second-writer",
         "this registry deletes nothing and writes no image layouts meanwhile",
         "compare the buckets and database servers of both sides before you stop one";
@@ -152,6 +160,18 @@ impl HealthFinding {
         let cause = format!("the certificate of `{setting}` {verb} at {date}");
         (valid_unix_ms.end <= now_unix_ms + due_ms)
             .then(|| HealthCheck::CERTIFICATE.finding(has_expired, setting, &cause))
+    }
+
+    /// Judges `cluster.redis` by a ping.
+    pub async fn of_redis(
+        ping: impl Future<Output = Result<(), impl Error + 'static>>,
+    ) -> Option<Self> {
+        let reason = match timeout(PINGED_WITHIN, ping).await {
+            Ok(pinged) => chain(&pinged.err()?).to_string(),
+            Err(_) => format!("no response within {} s", PINGED_WITHIN.as_secs()),
+        };
+        let cause = format!("`cluster.redis` is unavailable: {reason}");
+        Some(HealthCheck::REDIS.problem("cluster.redis", &cause))
     }
 
     /// Judges a disk or a quota. A full quota works as it should, so it is only a warning.

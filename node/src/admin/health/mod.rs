@@ -32,12 +32,14 @@ pub(super) async fn report(
     for store in node.stores() {
         reading.push(stores::read(store));
     }
-    let (readings, spaces, sites) = tokio::join!(
+    let (readings, spaces, sites, redis) = tokio::join!(
         join_all(reading),
         timeout(READ_WITHIN, node.limited_spaces()),
         timeout(READ_WITHIN, background::failing_sites(node)),
+        async { HealthFinding::of_redis(node.redis.as_ref()?.ping()).await },
     );
     let mut report = zot_process::process_report();
+    report.findings.extend(redis);
     let is_readable = readings.iter().all(Result::is_ok);
     stores::describe(node, readings, &mut report);
     match (spaces, sites) {
