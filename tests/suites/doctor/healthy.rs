@@ -102,3 +102,29 @@ async fn a_backup_is_recorded_and_what_cannot_be_examined_is_a_problem() {
     sandbox.set("/storage/gcDelai", "1h");
     expect(diagnosis(&sandbox.run_with("doctor", &["--json"])), "problem config", "did you mean");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_operations_page_quotes_the_file_only_for_named_administrators() {
+    for has_administrators in [false, true] {
+        let builder = Sandbox::builder().set("/extensions", json!({"search": {}, "ui": {}}));
+        let access = settings().into_iter().filter(|_| has_administrators);
+        let builder = access.fold(builder, |all, (at, it)| all.set(at, it));
+        let sandbox = builder.tolerate_errors(CANARY).start().await;
+        let file = sandbox.config_file();
+        let mut config: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        config[CANARY] = true.into();
+        let changed = file.with_extension("new");
+        fs::write(&changed, config.to_string()).unwrap();
+        fs::rename(changed, file).unwrap();
+
+        let client = sandbox.client();
+        let mut page = String::new();
+        wait::until("the page has the refused file", async || {
+            page = client.get("/operations").basic("root", "secret").await.expect(200).text();
+            page.contains("The old settings stay in use") && page.contains("No backup is recorded")
+        })
+        .await;
+        assert_eq!(page.contains(CANARY), has_administrators, "{page}");
+        assert_eq!(page.contains("zot doctor CONFIG"), !has_administrators, "{page}");
+    }
+}

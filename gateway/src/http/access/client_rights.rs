@@ -256,6 +256,11 @@ impl ClientRights<'_> {
         self.access.policy().is_admin(self.who, &self.asked)
     }
 
+    /// Whether the client may run the administrative operations that change nothing.
+    pub(crate) fn may_inspect(&self) -> bool {
+        self.require_admin_policy(&[RepositoryAction::Read]).is_ok()
+    }
+
     /// Whether the client may make administrative changes.
     pub(crate) fn may_administer(&self) -> bool {
         self.access.policy().may_administer(self.who, &self.asked)

@@ -2,7 +2,7 @@
 
 use axum::{http::StatusCode, response::Response};
 use tokio::time::Instant;
-use zot_admin::{AdminOperation, HealthDiagnosis, collect_items};
+use zot_admin::{AdminOperation, HealthDiagnosis, HealthFinding, collect_items};
 use zot_cluster::AuditedChange;
 use zot_contract::{TrustedKey, UserName};
 use zot_oci::Digest;
@@ -11,6 +11,20 @@ use zot_trust::{TrustStore, as_text, key_label};
 
 use super::{page, show::BrowserRequest};
 use crate::{audit_reports::read_last_changes, http::error::HttpRefusal};
+
+/// The checks whose causes add nothing confidential to the rest of the page.
+const OPEN_CHECKS: &[&str] = &[
+    "backup",
+    "disk",
+    "job",
+    "lost-project",
+    "node",
+    "quorum",
+    "quota",
+    "replication",
+    "retention-hold",
+    "upstream",
+];
 
 impl BrowserRequest<'_> {
     pub(super) async fn operations(&self) -> Result<Response, HttpRefusal> {
@@ -42,14 +56,32 @@ impl BrowserRequest<'_> {
             changes.extend(read_last_changes(log).await);
         }
         let changes = has_log.then(|| AuditedChange::last_of(changes));
+        let mut findings: Vec<_> =
+            diagnoses.into_iter().flat_map(|diagnosis| diagnosis.findings).collect();
+        if !self.call.permit.may_inspect() {
+            findings.iter_mut().for_each(withhold_cause);
+            findings.dedup();
+        }
         let shown = OperationsPage {
-            findings: diagnoses.into_iter().flat_map(|diagnosis| diagnosis.findings).collect(),
+            findings,
             overview,
             keys,
             changes,
             may_change: self.call.permit.may_administer(),
         };
         Ok(page(StatusCode::OK, zot_pages::operations(&self.frame(), &shown)))
+    }
+}
+
+/// Without access control, everybody can open the page, but the API refuses them the diagnosis. They
+/// learn what kind of thing is wrong, but no cause that may quote the file or name internal services.
+fn withhold_cause(finding: &mut HealthFinding) {
+    if !OPEN_CHECKS.contains(&finding.check.as_str()) {
+        finding.cause = format!(
+            "the check `{}` has a finding, whose cause `zot doctor CONFIG` shows",
+            finding.check
+        );
+        finding.processes.clear();
     }
 }
 
