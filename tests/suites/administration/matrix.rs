@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 use serde_json::{Value, json};
-use zot_tests::{Client, shapes::Shape, wait};
+use tokio::{
+    io::AsyncWriteExt as _,
+    net::{TcpListener, TcpStream},
+};
+use zot_tests::{Client, in_each_shape, shapes::Shape, wait};
 
 use super::{ALL_ACTIONS, ROOT, lines, settings};
 use crate::project_api::described::DescribedApi;
@@ -153,3 +157,29 @@ async fn check_audit_log(file: &Path) {
     };
     assert!(entries.iter().any(is_denial), "{entries:#?}");
 }
+
+async fn a_cancelled_change_is_audited(shape: Shape) {
+    let directory = tempfile::tempdir().unwrap();
+    let audit = directory.path().join("audit.log");
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let settings = settings()
+        .set("/extensions/sync/registries", json!([{"urls": [url], "onDemand": true}]))
+        .set("/log/audit", audit.to_str().unwrap());
+    let registry = shape.start(settings).await;
+    let read = || fs::read_to_string(&audit).unwrap_or_default();
+
+    let body = r#"{"images": [{"repository": "app", "tag": "v1"}]}"#;
+    let request = format!(
+        "POST /zot/api/v1/admin/sync/run HTTP/1.1\r\nHost: zot\r\nAuthorization: Basic cm9vdDpzZWNyZXQ=\r\n\
+         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let address = registry.gateways()[0].base().replace("http://", "");
+    let mut connection = TcpStream::connect(address).await.unwrap();
+    connection.write_all(request.as_bytes()).await.unwrap();
+    wait::until_logged("started an administrative operation", read).await;
+    drop(connection);
+    wait::until_logged("an administrative operation was cancelled", read).await;
+}
+in_each_shape!(cancelled_change, a_cancelled_change_is_audited);

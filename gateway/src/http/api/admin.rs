@@ -22,8 +22,8 @@ use zot_project_service::{
     ProjectError,
     api::{ApiAccess, ApiMethod, ApiOperation, ApiQuery, ApiSection, JsonBody},
 };
-use zot_runtime::telemetry::AUDITED;
 
+use super::operation_audit::OperationAudit;
 use crate::http::{context::HandlerContext, error::HttpRefusal};
 
 const JSON_LINES: &str = "application/jsonl";
@@ -148,24 +148,16 @@ fn execute(
     let operation = operation.map_err(ProjectError::Invalid)?;
     refuse_private(&access, &operation)?;
     let is_change = operation.is_change();
-    if is_change {
-        let parameters = Value::from(operation.parameters());
-        tracing::info!(target: AUDITED, operation = route.name, %parameters, user, request, "started an administrative operation");
-    }
-    let call = AdminCall { operation, user: user.clone(), node: None };
+    let mut audit =
+        is_change.then(|| OperationAudit::start(route, &operation, user.clone(), request));
+    let call = AdminCall { operation, user, node: None };
     let mut messages = administration.execute(call);
     if !is_change {
         messages = hide_private(messages, move |name| access.policy().is_private_upstream(name));
     }
     let lines = messages.map(move |message| {
-        match &message {
-            AdminMessage::Done {} if is_change => {
-                tracing::info!(target: AUDITED, operation = route.name, user, request, "completed an administrative operation");
-            }
-            AdminMessage::Failed(error) if is_change => {
-                tracing::warn!(target: AUDITED, operation = route.name, user, request, error, "an administrative operation failed");
-            }
-            _ => {}
+        if let Some(audit) = &mut audit {
+            audit.observe(&message);
         }
         Ok::<_, Infallible>(format!("{}\n", json!(message)))
     });

@@ -1,6 +1,7 @@
 //! `/zot/api/v1/…`: passes the requests of permitted clients to the router of the management API.
 
 mod admin;
+mod operation_audit;
 
 use std::sync::{Arc, LazyLock};
 
