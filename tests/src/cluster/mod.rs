@@ -91,8 +91,14 @@ impl Cluster {
 
     /// Starts another node, which asks to join. Returns its number. It may not have joined yet.
     pub fn add_node(&mut self) -> usize {
-        let mut node = self.plan.node(self.directory.path(), self.nodes.len(), None);
-        node.spawn();
+        let number = self.prepare_node();
+        self.nodes[number].spawn();
+        number
+    }
+
+    /// Adds a node without starting it. Returns its number.
+    pub fn prepare_node(&mut self) -> usize {
+        let node = self.plan.node(self.directory.path(), self.nodes.len(), None);
         self.nodes.push(node);
         self.nodes.len() - 1
     }

@@ -1,5 +1,6 @@
 //! A command never acts on the wrong registry, and never passes a part off as the whole.
 
+use zot_services::port;
 use zot_tests::{Cluster, Image, PASSWORDS, Sandbox, wait};
 
 use super::{Laptop, access_control};
@@ -60,4 +61,19 @@ async fn a_node_that_is_down_fails_the_result_until_it_is_removed() {
     laptop.fails(&format!("cluster remove {name}"), "--lose-repositories removes it anyway");
     assert_eq!(laptop.json(&format!("cluster remove {name} --lose-repositories"))["node"], name);
     wait::until("the gateway has the new view", async || laptop.run("scrub").code == Some(0)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_file_names_no_member_joins_on_request() {
+    let builder = Cluster::builder().sized(1, 1).set("/http/auth/htpasswd/path", PASSWORDS);
+    let mut cluster = builder.set("/http/accessControl", access_control()).start().await;
+    let laptop = Laptop::new(cluster.gateways()[0].url());
+    let number = cluster.prepare_node();
+    let node = cluster.node(number);
+    node.set("/cluster/nodes", vec![format!("127.0.0.1:{}", port::free())]);
+    node.spawn();
+
+    let join = format!("cluster join {}", node.address());
+    wait::until("the node is invited", async || laptop.run(&join).code == Some(0)).await;
+    assert_eq!(cluster.all_nodes_up().await.up(), ["node-0", "node-1"]);
 }

@@ -155,6 +155,10 @@ async fn a_team_manages_itself(shape: Shape) {
     terminal.write("retention.yaml", RETENTION);
     let preview = "project preview-retention team --from retention.yaml";
     terminal.shows(ALICE, preview, "Tags removed: 1, kept: 1.");
+    let before = terminal.run(ALICE, "project export team");
+    let dry_run = "project set team --from retention.yaml --dry-run";
+    terminal.shows(ALICE, dry_run, "Tags removed: 1, kept: 1.");
+    assert_eq!(terminal.run(ALICE, "project export team"), before);
     let team = format!("{team}    {RETENTION}\n");
     terminal.write("team.yaml", &team);
     terminal.shows(ALICE, "apply team.yaml", "+ retention: keepTags: (patterns: ^v)\n");
