@@ -34,7 +34,7 @@ impl ZotArguments {
     pub(crate) fn of_process() -> Result<Self, clap::Error> {
         let arguments: Vec<_> = env::args_os().collect();
         let mut program = Self::command();
-        if is_remote(&arguments, ClientVariables::of_process().registry.is_some()) {
+        if is_remote(&program, &arguments, ClientVariables::of_process().registry.is_some()) {
             program = without_config(program);
         }
         Self::from_arg_matches(&program.try_get_matches_from(arguments)?)

@@ -28,15 +28,25 @@ pub(crate) struct TargetArguments {
 
 /// Whether a command line is for a registry at a URL. The environment decides only if no argument
 /// can be a configuration file, so that a misspelt file does not send a command to another registry.
-pub(crate) fn is_remote(arguments: &[OsString], has_registry_variable: bool) -> bool {
+pub(crate) fn is_remote(
+    program: &Command,
+    arguments: &[OsString],
+    has_registry_variable: bool,
+) -> bool {
     let words: Vec<_> = arguments.iter().map(|argument| argument.to_string_lossy()).collect();
     // The help shows both forms.
     if words.iter().any(|word| word == "--help" || word == "-h") {
         return false;
     }
+    // The directory may have a file with the name of a command, such as the `tags` of an editor.
+    let commands = words.iter().skip(1).scan(program, |command, word| {
+        *command = command.find_subcommand(&**word)?;
+        Some(())
+    });
     let mut others = words
         .windows(2)
-        .filter(|pair| pair[0] != "--ca-file" && pair[0] != "--bundle")
+        .skip(commands.count())
+        .filter(|pair| !["--ca-file", "--bundle", "--login"].contains(&&*pair[0]))
         .map(|pair| &*pair[1])
         .filter(|word| !word.starts_with("--bundle="));
     if words.iter().any(|word| word == "--registry" || word.starts_with("--registry=")) {
@@ -76,7 +86,11 @@ mod tests {
     #[test]
     fn the_environment_decides_only_without_a_configuration_file() {
         let remote = |line: &str, has_variable| {
-            is_remote(&line.split(' ').map(OsString::from).collect::<Vec<_>>(), has_variable)
+            is_remote(
+                &Command::new("zot"),
+                &line.split(' ').map(OsString::from).collect::<Vec<_>>(),
+                has_variable,
+            )
         };
         assert!(remote("zot retention plan app --registry=r.example", false));
         assert!(remote("zot retention plan app --ca-file Cargo.lock", true));

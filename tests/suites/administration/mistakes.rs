@@ -15,10 +15,12 @@ async fn a_configuration_file_wins_over_the_environment() {
     let file = sandbox.config_file().display().to_string();
     let run = |line: &str| laptop.run_with(&[("ZOT_REGISTRY", url.as_str())], line);
 
+    std::fs::write(laptop.directory.path().join("tags"), "").unwrap();
     let local = run(&format!("retention plan {file} app --json"));
     assert!(local.code == Some(0) && local.stdout.contains(r#""tag": "v1""#), "{local:?}");
     for (line, reason) in [
         ("retention plan app", "name its users in `http.accessControl.adminPolicy`"),
+        ("tags history app", "remote administration is off"),
         ("gc run", "remote administration is off"),
         ("retention confirm stagign.yaml", "stagign.yaml"),
         ("retention confirm ./stagign", "./stagign"),
