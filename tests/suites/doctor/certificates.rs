@@ -10,7 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair,
 use serde_json::{Value, json};
 use zot_tests::{Cluster, Sandbox};
 
-use super::{assert_finds, diagnosis, has, is_healthy, settings, until};
+use super::{assert_finds, diagnose, diagnosis, has, is_healthy, settings, until};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -80,4 +80,16 @@ fn verify_names_an_expired_certificate_for_clients() {
     let verified = sandbox.run("verify");
     let is_named = verified.stderr.contains("`http.tls` expired at");
     assert!(verified.code == Some(1) && is_named, "{verified:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unknown_ca_is_named_with_the_option_that_trusts_it() {
+    let builder = Sandbox::builder();
+    let directory = builder.directory();
+    let tls = Authority::new(&directory).issue(SystemTime::now() + DAY);
+    let mut sandbox = builder.set("/http/tls", tls).prepare();
+    sandbox.spawn();
+    let url = sandbox.url().replace("http://", "https://");
+    until("it has the advice", || diagnose(&url), |it| has(it, "problem unchecked", "--ca-file"))
+        .await;
 }

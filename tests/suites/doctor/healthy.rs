@@ -78,6 +78,7 @@ async fn a_backup_is_recorded_and_what_cannot_be_examined_is_a_problem() {
         "refused this one",
     );
     expect(diagnosis(&run_as("bob", &url, &["--json"])), "problem unchecked", "adminPolicy");
+    expect(diagnose(&url.replace("http://", "")), "problem unchecked", "with `http://`");
 
     let backups = tempfile::tempdir().unwrap();
     let backups = [backups.path().to_str().unwrap()];

@@ -151,7 +151,7 @@ impl ApiCall<'_> {
     pub(crate) fn send(self) -> anyhow::Result<Value> {
         let ApiClient { runtime, base, .. } = self.client;
         let received = runtime.block_on(receive(self.request()?));
-        let (status, body) = received.with_context(|| format!("send a request to {base}"))?;
+        let (status, body) = received.map_err(|error| send_failure(base, error))?;
         if status == StatusCode::NO_CONTENT {
             return Ok(serde_json::json!({}));
         }
@@ -208,6 +208,20 @@ async fn receive(request: reqwest::RequestBuilder) -> anyhow::Result<(StatusCode
         }
     }
     Ok((response.status(), body))
+}
+
+/// Describes a request without a response, with advice for the usual mistakes about TLS.
+pub(crate) fn send_failure(base: &str, error: anyhow::Error) -> anyhow::Error {
+    // The HTTP client hides the type of a TLS error.
+    let cause = format!("{error:#}");
+    let advice = if cause.contains("InvalidContentType") {
+        ", which does not use TLS (for plain HTTP, begin the URL with `http://`)"
+    } else if cause.contains("UnknownIssuer") {
+        ", whose CA is not trusted (name it with `--ca-file`)"
+    } else {
+        ""
+    };
+    error.context(format!("send a request to {base}{advice}"))
 }
 
 pub(crate) fn refusal(base: &str, status: StatusCode, body: &Value) -> anyhow::Error {

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use zot_admin::{AdminEvent, AdminMessage, AdminOperation, SILENCE_MAX};
 use zot_process::escape;
 
-use crate::client::{ApiClient, refusal};
+use crate::client::{ApiClient, refusal, send_failure};
 
 /// The longest operation. Heartbeats show sooner that one hangs.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
@@ -66,7 +66,7 @@ impl ApiClient {
         let sending = timeout(SILENCE_MAX, call.request()?.timeout(OPERATION_TIMEOUT).send());
         let sent = sending.await.map_err(|_| anyhow!("{base} does not respond"))?;
         let sent = sent.map_err(reqwest::Error::without_url);
-        let response = sent.with_context(|| format!("send a request to {base}"))?;
+        let response = sent.map_err(|error| send_failure(base, error.into()))?;
         let status = response.status();
         // A proxy may add a `charset`.
         let media_type = response.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
