@@ -1,5 +1,6 @@
 //! `zot doctor`. Tests of other suites that make an operator's mistake ask it too.
 
+mod background;
 mod certificates;
 mod healthy;
 mod nodes;

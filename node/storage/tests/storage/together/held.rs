@@ -246,3 +246,21 @@ async fn a_removal_through_a_fault_waits_for_a_confirmation_and_others_go_on() {
     let other = KeepLetter { missed: Some('w'), ..faulty };
     assert_eq!(scene.run(1, other).await, (0, 1), "but not for another fault");
 }
+
+#[tokio::test]
+async fn a_restore_of_an_unknown_manifest_begins_no_hold() {
+    let scene = HeldImageFixture::new().await;
+    let client = scene.client();
+    let rules = KeepLetter::new('x');
+    client.push_image(1, &["x1", "x2", "v1"]).await;
+    assert_eq!(scene.run(1, rules).await, (1, 0));
+    let history = scene.engine().tag_history();
+    let tag = "v1".parse().unwrap();
+    let restore = |digest| history.restore_earlier(&client.cx, &client.repository, &tag, digest);
+
+    restore(Some(zot_oci::Digest::sha256(b"mistyped"))).await.unwrap_err();
+    client.push_image(1, &["v1"]).await;
+    assert_eq!(scene.run(1, rules).await, (1, 0));
+    restore(None).await.unwrap().unwrap();
+    assert_eq!(scene.run(1, rules).await, (0, 1));
+}
