@@ -61,6 +61,9 @@ checks! {
     DISK "disk",
         "pushes fail when it is full",
         "enlarge the disk, or free space: `zot gc plan` shows what can go";
+    DIRECTORY "directory",
+        "pushes and other work that needs it fail",
+        "give it to the registry's user, and check that its disk is not mounted read-only";
     QUOTA "quota",
         "pushes are refused when it is full",
         "delete images, or raise the quota";

@@ -2,6 +2,7 @@
 //! have told it. It costs a few point reads, whatever the size of the registry.
 
 mod background;
+mod disks;
 mod notes;
 mod stores;
 
@@ -34,7 +35,7 @@ pub(super) async fn report(
     }
     let (readings, spaces, sites, redis) = tokio::join!(
         join_all(reading),
-        timeout(READ_WITHIN, node.limited_spaces()),
+        timeout(READ_WITHIN, disks::examine(node)),
         timeout(READ_WITHIN, background::failing_sites(node)),
         async { HealthFinding::of_redis(node.redis.as_ref()?.ping()).await },
     );
@@ -44,7 +45,7 @@ pub(super) async fn report(
     stores::describe(node, readings, &mut report);
     match (spaces, sites) {
         (Ok(spaces), Ok(sites)) => {
-            report.add_findings(spaces.iter().filter_map(HealthFinding::of_space).collect());
+            report.add_findings(spaces);
             report.add_findings(sites);
         }
         _ if is_readable => {
