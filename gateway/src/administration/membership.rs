@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use zot_admin::{AdminOperation, ChangedNode, ClusterStatus};
-use zot_cluster::ContentLossPolicy;
+use zot_cluster::{ContentLossPolicy, MemberStorage};
 use zot_config::cluster::ClusterConfig;
 use zot_macros::boxed;
 
@@ -31,6 +31,12 @@ impl ClusterMembership<'_> {
                 return Ok(json!(status(&newest)));
             }
             AdminOperation::JoinNode { address } => {
+                // The node would accept the invitation, and only its log would have the refusal.
+                anyhow::ensure!(
+                    newest.status.view.storage == MemberStorage::Shared
+                        || newest.member(address).is_ok(),
+                    "could not add {address}: a cluster whose nodes keep images on their own disks takes no new node. To grow, it needs shared storage"
+                );
                 let joined = newest.client.join(address).await;
                 joined.with_context(|| format!("could not add {address}"))?;
                 address.clone()

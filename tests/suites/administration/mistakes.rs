@@ -1,7 +1,7 @@
 //! A command never acts on the wrong registry, and never passes a part off as the whole.
 
 use zot_services::port;
-use zot_tests::{Cluster, Image, PASSWORDS, Sandbox, wait};
+use zot_tests::{Cluster, Image, PASSWORDS, Sandbox, cluster::Services, wait};
 
 use super::{Laptop, access_control};
 
@@ -60,14 +60,17 @@ async fn a_node_that_is_down_fails_the_result_until_it_is_removed() {
     cluster.status_in_which("the node is down", |status| status.states[&name] == "down").await;
     laptop.fails("retention plan", &reason);
     laptop.fails(&format!("cluster join {address}"), &format!("could not add {address}"));
+    laptop.fails(&format!("cluster join 127.0.0.1:{}", port::free()), "takes no new node");
     laptop.fails(&format!("cluster remove {name}"), "--lose-repositories removes it anyway");
     assert_eq!(laptop.json(&format!("cluster remove {name} --lose-repositories"))["node"], name);
     wait::until("the gateway has the new view", async || laptop.run("scrub").code == Some(0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
 async fn a_node_whose_file_names_no_member_joins_on_request() {
-    let builder = Cluster::builder().sized(1, 1).set("/http/auth/htpasswd/path", PASSWORDS);
+    let builder = Cluster::builder().shared(&Services::shared_with_postgresql().await);
+    let builder = builder.sized(1, 1).set("/http/auth/htpasswd/path", PASSWORDS);
     let mut cluster = builder.set("/http/accessControl", access_control()).start().await;
     let laptop = Laptop::new(cluster.gateways()[0].url());
     let number = cluster.prepare_node();
