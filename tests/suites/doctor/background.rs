@@ -16,7 +16,7 @@ async fn faulty_rules_held_retention_and_dead_upstreams_are_named(shape: Shape) 
     let downloads = directory.path().join("downloads");
     fs::create_dir_all(&downloads).unwrap();
     let upstream = format!("127.0.0.1:{}", port::free());
-    let cache = json!({"urls": [format!("http://{upstream}")], "onDemand": true, "maxRetries": 0, "content": [{"prefix": "cached/**"}]});
+    let cache = json!({"urls": [format!("http://{upstream}")], "onDemand": true, "maxRetries": 0, "retryDelay": "1s", "content": [{"prefix": "cached/**"}]});
     let policy = json!({"repositories": ["app"], "keepTags": [{"patterns": ["^release"]}]});
     let all = settings().into_iter().fold(Settings::default(), |all, (path, it)| all.set(path, it));
     let all = all

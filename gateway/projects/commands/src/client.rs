@@ -216,7 +216,7 @@ pub(crate) fn send_failure(base: &str, error: anyhow::Error) -> anyhow::Error {
     let cause = format!("{error:#}");
     let advice = if cause.contains("InvalidContentType") {
         ", which does not use TLS (for plain HTTP, begin the URL with `http://`)"
-    } else if cause.contains("UnknownIssuer") {
+    } else if cause.contains("UnknownIssuer") || cause.contains("is self-signed") {
         ", whose CA is not trusted (name it with `--ca-file`)"
     } else {
         ""
