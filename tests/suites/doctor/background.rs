@@ -31,7 +31,8 @@ async fn faulty_rules_held_retention_and_dead_upstreams_are_named(shape: Shape) 
     for (seed, tag) in [(1, "a"), (2, "b")] {
         client.patient().push_image("app", tag, &Image::small(seed)).await;
     }
-    assert!(!client.get_manifest("cached/app", "v1").await.status.is_success());
+    // This client does not retry.
+    registry.gateways()[0].get_manifest("cached/app", "v1").await.expect(503);
 
     assert_finds(&url, "warning upstream", &upstream).await;
     assert_finds(&url, "warning config", "storage.immutableTags").await;
