@@ -1,6 +1,7 @@
 //! A command never acts on the wrong registry, and never passes a part off as the whole.
 
-use zot_tests::{Cluster, Image, PASSWORDS, Sandbox, wait};
+use zot_services::port;
+use zot_tests::{Cluster, Image, PASSWORDS, Sandbox, cluster::Services, wait};
 
 use super::{Laptop, access_control};
 
@@ -14,10 +15,12 @@ async fn a_configuration_file_wins_over_the_environment() {
     let file = sandbox.config_file().display().to_string();
     let run = |line: &str| laptop.run_with(&[("ZOT_REGISTRY", url.as_str())], line);
 
+    std::fs::write(laptop.directory.path().join("tags"), "").unwrap();
     let local = run(&format!("retention plan {file} app --json"));
     assert!(local.code == Some(0) && local.stdout.contains(r#""tag": "v1""#), "{local:?}");
     for (line, reason) in [
         ("retention plan app", "name its users in `http.accessControl.adminPolicy`"),
+        ("tags history app", "remote administration is off"),
         ("gc run", "remote administration is off"),
         ("retention confirm stagign.yaml", "stagign.yaml"),
         ("retention confirm ./stagign", "./stagign"),
@@ -57,7 +60,25 @@ async fn a_node_that_is_down_fails_the_result_until_it_is_removed() {
     cluster.status_in_which("the node is down", |status| status.states[&name] == "down").await;
     laptop.fails("retention plan", &reason);
     laptop.fails(&format!("cluster join {address}"), &format!("could not add {address}"));
+    laptop.fails(&format!("cluster join 127.0.0.1:{}", port::free()), "takes no new node");
     laptop.fails(&format!("cluster remove {name}"), "--lose-repositories removes it anyway");
     assert_eq!(laptop.json(&format!("cluster remove {name} --lose-repositories"))["node"], name);
     wait::until("the gateway has the new view", async || laptop.run("scrub").code == Some(0)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs S3, PostgreSQL and Redis"]
+async fn a_node_whose_file_names_no_member_joins_on_request() {
+    let builder = Cluster::builder().shared(&Services::shared_with_postgresql().await);
+    let builder = builder.sized(1, 1).set("/http/auth/htpasswd/path", PASSWORDS);
+    let mut cluster = builder.set("/http/accessControl", access_control()).start().await;
+    let laptop = Laptop::new(cluster.gateways()[0].url());
+    let number = cluster.prepare_node();
+    let node = cluster.node(number);
+    node.set("/cluster/nodes", vec![format!("127.0.0.1:{}", port::free())]);
+    node.spawn();
+
+    let join = format!("cluster join {}", node.address());
+    wait::until("the node is invited", async || laptop.run(&join).code == Some(0)).await;
+    assert_eq!(cluster.all_nodes_up().await.up(), ["node-0", "node-1"]);
 }
