@@ -1,7 +1,9 @@
 //! The basis of every process: logs, watched files, TLS with reload, named tasks, background jobs,
-//! signals, idle timeouts, listening addresses, the limit on open files, and the binary's version.
+//! fair queuing, signals, idle timeouts, listening addresses, the limit on open files, and the
+//! binary's version.
 
 pub mod descriptors;
+pub mod fairness;
 pub mod file_watch;
 pub mod fingerprint;
 pub mod listening;

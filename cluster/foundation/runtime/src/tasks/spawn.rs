@@ -11,11 +11,13 @@ use std::{
 use futures::FutureExt as _;
 use tokio::task::{JoinError, JoinHandle};
 
+use crate::fairness::RequestFlow;
+
 type AnyOutput = Box<dyn Any + Send>;
 
-/// Runs a future as a task, which continues if its handle is dropped.
+/// Runs a future as a task of the current flow, which continues if its handle is dropped.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(future.boxed())
+    tokio::spawn(RequestFlow::current().scope(future.boxed()))
 }
 
 /// Runs a function on a thread for blocking work. It starts at once, and cannot be cancelled.
