@@ -26,6 +26,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of all requests fail"
           action: Search the gateway logs for `request failed`, which names the cause. Then check the storage services.
 
+      - alert: ZotOverloaded
+        expr: histogram_quantile(0.9, sum by (le, resource) (rate(zot_queue_wait_seconds_bucket{class=~"pull|push", resource!="upstream_copies"}[5m]))) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests wait {{ $value | humanizeDuration }} in the queue {{ $labels.resource }}"
+          action: Find the top consumers on the dashboard or the Operations page. Stop a runaway client, or add capacity.
+
       - alert: ZotHasNoLeader
         expr: min(zot_cluster_has_leader) == 0
         for: 1m

@@ -68,6 +68,7 @@ impl GatewayOptions {
                 .handover_timeout
                 .clamp(Self::default().early_requests_wait, HANDOVER_WAIT_MAX),
             trusted_proxies: http.trusted_proxies.clone(),
+            weights: http.weights.clone(),
             external_url: http.external_url.clone(),
             metrics: config.extensions.metrics.clone().filter(|metrics| metrics.enable),
             management: management(http),

@@ -8,6 +8,7 @@ use zot_contract::Registry;
 use zot_macros::boxed;
 use zot_process::ServerProcess;
 use zot_projects::ProjectDirectory;
+use zot_runtime::fairness::RequestFlow;
 
 use crate::{http::Lacks, internal_context::internal};
 
@@ -27,7 +28,8 @@ pub(crate) async fn follow_projects(
         let (followed, configurations) = (projects.clone(), process.configurations());
         let stop = process.tasks.stop();
         process.tasks.spawn("follow-projects", async move {
-            stop.run_until_cancelled(followed.follow(configurations)).await;
+            stop.run_until_cancelled(RequestFlow::EXEMPT.scope(followed.follow(configurations)))
+                .await;
         });
         // The follower repeats a failed attempt, and logs the reason.
         timeout(LOADED_WITHIN, projects.refresh()).await.ok();

@@ -45,6 +45,7 @@ mod moved_store;
 mod movers;
 mod older_metadata;
 mod operations;
+mod overload;
 mod portable;
 mod postgresql;
 mod project_api;

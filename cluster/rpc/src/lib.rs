@@ -42,6 +42,7 @@
 mod calls;
 mod client;
 mod convert;
+mod flow;
 mod lanes;
 mod legacy_paths;
 mod plane;

@@ -47,7 +47,9 @@ pub use self::{
         comparison as link_of_comparison, image as link_of_image, repository as link_of_repository,
     },
     login::{LoginPage, login},
-    operations::{OperationsPage, TrustedKeyView, operations},
+    operations::{
+        ConsumerKind, ConsumerUsage, OperationsPage, TopConsumer, TrustedKeyView, operations,
+    },
     projects::{
         AuditFilter, AuditView, MemberList, PolicyView, ProjectCard, ProjectColumn, ProjectList,
         ProjectPage, ProjectQuery, ProjectRow, ProjectTab, RobotCard, WebhookState, audit_log,

@@ -39,12 +39,10 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use tokio::{
-    sync::{Semaphore, watch},
-    time::timeout,
-};
+use tokio::{sync::watch, time::timeout};
 use zot_contract::{CallContext, Registry, RegistryError, UserName, UserRecord};
 use zot_oci::RepositoryName;
+use zot_runtime::fairness::{FairLimits, FairSemaphore};
 use zot_runtime::tasks::spawn_blocking;
 use zot_trust::SignatureVerifier;
 
@@ -91,11 +89,11 @@ pub struct ImageSearch {
     workers: SearchWorkers,
     findings: SharedFindings,
     /// Held while files are compared, which needs memory.
-    comparing: Semaphore,
+    comparing: FairSemaphore,
     /// Held while a large attachment is in memory.
-    previewing: Semaphore,
+    previewing: FairSemaphore,
     /// Held while all repositories are asked for a digest.
-    asking: Semaphore,
+    asking: FairSemaphore,
 }
 
 /// How much of the registry is in the index.
@@ -190,9 +188,9 @@ impl ImageSearch {
             query_memory: schema::QueryMemory::new(limits),
             workers: SearchWorkers::new(),
             findings: SharedFindings::default(),
-            comparing: Semaphore::new(1),
-            previewing: Semaphore::new(1),
-            asking: Semaphore::new(1),
+            comparing: FairSemaphore::new("search", FairLimits::new(1)),
+            previewing: FairSemaphore::new("search", FairLimits::new(1)),
+            asking: FairSemaphore::new("search", FairLimits::new(1)),
         })
     }
 

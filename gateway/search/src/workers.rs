@@ -1,33 +1,35 @@
 //! Runs CPU-heavy work off the threads that serve requests, and on at most half of the cores.
 
-use std::{sync::Arc, thread::available_parallelism};
+use std::thread::available_parallelism;
 
-use tokio::sync::Semaphore;
 use zot_contract::RegistryError;
-use zot_runtime::tasks::spawn_blocking;
+use zot_runtime::{
+    fairness::{FairLimits, FairSemaphore, RequestFlow},
+    tasks::spawn_blocking,
+};
 
 use crate::SearchUnavailable;
 
 /// Limits the jobs that run at a time. The others wait, so that cores are left for pulls and pushes.
 #[derive(Debug)]
-pub(crate) struct SearchWorkers(Arc<Semaphore>);
+pub(crate) struct SearchWorkers(FairSemaphore);
 
 impl SearchWorkers {
     pub(crate) fn new() -> Self {
         let cores = available_parallelism().map_or(1, usize::from);
-        Self(Arc::new(Semaphore::new((cores / 2).max(1))))
+        Self(FairSemaphore::new("search", FairLimits::new(cores / 2)))
     }
 
-    /// Runs a job on a blocking thread. Returns nothing if the process ends meanwhile.
+    /// Runs a job on a blocking thread. Returns nothing if the queue is full or the process ends.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let turn = Arc::clone(&self.0).acquire_owned().await.ok()?;
+        let (flow, turn) = (RequestFlow::current(), self.0.acquire().await.ok()?);
         let done = spawn_blocking(move || {
             // The job goes on if its client disconnects, and counts until it ends.
             let _turn = turn;
-            job()
+            flow.sync_scope(job)
         });
         done.await.ok()
     }
@@ -48,7 +50,6 @@ mod tests {
     #[tokio::test]
     async fn a_job_counts_until_it_ends_although_its_client_is_gone() {
         let workers = SearchWorkers::new();
-        let all = workers.0.available_permits();
         let ((go, waits), (begin, begun)) =
             (std::sync::mpsc::channel::<()>(), tokio::sync::oneshot::channel());
         let abandoned = workers.run(move || (begin.send(()), waits.recv().is_ok()));
@@ -56,7 +57,7 @@ mod tests {
             _ = abandoned => panic!("it waits"),
             done = begun => done.unwrap(),
         }
-        assert_eq!(workers.0.available_permits(), all - 1);
+        assert_eq!(workers.0.used(), 1);
         drop(go);
     }
 }

@@ -10,6 +10,7 @@ use zot_macros::boxed;
 use zot_metrics::Gauges;
 use zot_process::{ServerProcess, ServerProgram, process_report};
 use zot_rpc::notify_members;
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::tasks::DeduplicatedTasks;
 
 use super::survey::{SURVEYED_WITHIN, survey_nodes};
@@ -74,7 +75,7 @@ impl GatewayDoctor {
     pub(super) async fn diagnose(self: Arc<Self>) -> HealthDiagnosis {
         let doctor = Arc::clone(&self);
         let running = self.running.begin((), async move {
-            let diagnosis = doctor.examine().await;
+            let diagnosis = RequestFlow::EXEMPT.scope(doctor.examine()).await;
             FINDINGS.clear();
             for finding in &diagnosis.findings {
                 FINDINGS.add([finding.check.as_str(), finding.severity.name()], 1.0);

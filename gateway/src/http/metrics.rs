@@ -82,7 +82,7 @@ struct RequestSeries {
 }
 
 /// The parts of a shelf. Threads beyond this number share them.
-const PARTS: usize = 16;
+pub(super) const PARTS: usize = 16;
 
 #[derive(Default)]
 struct RequestSeriesShard {
@@ -211,7 +211,7 @@ impl RequestSeries {
 }
 
 /// The number of the part on which this thread counts.
-fn own_part() -> usize {
+pub(super) fn own_part() -> usize {
     static THREADS: AtomicUsize = AtomicUsize::new(0);
     thread_local! {
         static OWN: usize = THREADS.fetch_add(1, Ordering::Relaxed) % PARTS;

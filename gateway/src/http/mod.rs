@@ -27,6 +27,7 @@ mod route;
 mod routing;
 mod search;
 mod signatures;
+mod tenants;
 mod uri;
 
 use std::{
@@ -68,6 +69,7 @@ use self::{
     },
     request_logger::{RequestLogger, RequestRecords},
     route::{AccessRequirement, Route, RouteError},
+    tenants::{consumers::RecentConsumers, request_class},
     uri::host::host,
 };
 
@@ -106,6 +108,8 @@ impl Gateway {
     /// endpoints, from `health`.
     pub fn new(options: GatewayOptions, health: Health, logs: RequestLogs) -> Self {
         let meter = options.metrics.as_ref().map(RequestMeter::new);
+        let consumers = (meter.is_some() || options.pages.is_some())
+            .then(|| RecentConsumers::new(meter.is_some()));
         Self {
             opened: OnceLock::new(),
             early: EarlyRequests::within(options.early_requests_wait),
@@ -116,7 +120,7 @@ impl Gateway {
             namespaces: PersonalNamespaces::new(),
             options: ArcSwap::from_pointee(options),
             health,
-            records: Arc::new(RequestRecords { logs, meter }),
+            records: Arc::new(RequestRecords { logs, meter, consumers }),
             ids: RequestIds::default(),
             panics: AtomicU64::new(0),
         }
@@ -226,7 +230,7 @@ impl Gateway {
         let identified = request.identify(&self.fail_delay, &self.health).await;
         let IdentifiedSender { identity, cookies } =
             identified.map_err(|rejected| challenge.rejecting(rejected))?;
-        report.record_subject(&identity.subject);
+        report.enter_flow(&identity, request_class(&route, &head.method), &options.weights);
         let checked_upstream = private_upstream::read_repository(&route, &requirement);
         let permit =
             ClientRights { access: &access, who: &identity, asked, challenge, checked_upstream };
@@ -256,6 +260,7 @@ impl Gateway {
             signatures: opened.signatures.as_ref(),
             pull_rules: &opened.pull_rules,
             outages: &self.outages,
+            consumers: self.records.consumers.as_deref(),
             storage_overview: &opened.storage_overview,
             administration: &opened.administration,
             claims: opened.claims.as_ref(),

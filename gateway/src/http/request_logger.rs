@@ -15,8 +15,11 @@ use axum::{
 };
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use zot_auth::Identity;
+use zot_config::http::TenantWeights;
 use zot_contract::{BoxError, CallSubject, RequestId, TraceParent};
 use zot_oci::RepositoryName;
+use zot_runtime::fairness::FlowClass;
 use zot_runtime::telemetry::{AccessLine, AccessLog, AuditLine, AuditLog, RequestLatency, chain};
 use zot_traces::RequestSpan;
 
@@ -25,6 +28,10 @@ use super::{
     metrics::{self, RequestKind, RequestMeasurement, RequestMeter, method_name},
     request::body::BodyWaitTime,
     route::Route,
+    tenants::{
+        RequestTenant,
+        consumers::{ConsumerRequest, RecentConsumers},
+    },
 };
 
 /// Stands for unknown values in the log.
@@ -42,6 +49,8 @@ pub struct RequestLogs {
 pub(super) struct RequestRecords {
     pub(super) logs: RequestLogs,
     pub(super) meter: Option<RequestMeter>,
+    /// Absent if neither metrics nor the web UI would show them.
+    pub(super) consumers: Option<Arc<RecentConsumers>>,
 }
 
 /// A request in progress. It is logged when this is dropped.
@@ -49,6 +58,7 @@ pub(super) struct RequestLogger {
     records: Arc<RequestRecords>,
     peer: SocketAddr,
     subject: CallSubject,
+    pub(super) tenant: RequestTenant,
     request: RequestId,
     head: Arc<Parts>,
     began: Instant,
@@ -85,6 +95,7 @@ impl RequestLogger {
             records,
             peer,
             subject: CallSubject::Anonymous,
+            tenant: RequestTenant::unverified(peer.ip()),
             request,
             head,
             began: Instant::now(),
@@ -146,8 +157,10 @@ impl RequestLogger {
         RequestLatency { access, client, registry: self.answered.saturating_sub(access + client) }
     }
 
-    pub(super) fn record_subject(&mut self, subject: &CallSubject) {
-        self.subject = subject.clone();
+    /// Records the verified sender, and continues the request in its flow.
+    pub(super) fn enter_flow(&mut self, who: &Identity, class: FlowClass, weights: &TenantWeights) {
+        self.subject = who.subject.clone();
+        self.tenant.verify(who, class, weights).make_current();
     }
 
     /// The user's name, once it is known.
@@ -206,6 +219,19 @@ impl RequestLogger {
         }
     }
 
+    fn count_usage(&self, consumers: &RecentConsumers) {
+        let now = Instant::now();
+        let took = if self.status == 0 { now - self.began } else { self.answered };
+        let request = ConsumerRequest {
+            tenant: self.tenant,
+            user: self.user(),
+            address: self.peer.ip(),
+            waited: took.saturating_sub(self.waited.total()),
+            sent_bytes: self.body_bytes,
+        };
+        consumers.count(&request, now);
+    }
+
     fn measure(&self, meter: &RequestMeter) {
         let (took, method) = (self.began.elapsed(), method_name(&self.head.method));
         let kind = RequestKind {
@@ -227,6 +253,9 @@ impl Drop for RequestLogger {
     fn drop(&mut self) {
         if let Some(meter) = &self.records.meter {
             self.measure(meter);
+        }
+        if let Some(consumers) = &self.records.consumers {
+            self.count_usage(consumers);
         }
         if self.span.is_recorded() {
             self.describe();

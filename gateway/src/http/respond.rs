@@ -64,7 +64,7 @@ impl Gateway {
         let body = RequestBody::new(&head, body, options.body_progress);
         let continued = body.continued();
         report.waits_for(body.waited());
-        let request = cx.request.clone();
+        let (request, flow) = (cx.request.clone(), report.tenant.login_flow());
         let answering = span.cover(self.route_request(
             ClientConnection { peer: &peer, outlet },
             cx,
@@ -72,7 +72,7 @@ impl Gateway {
             body,
             &mut report,
         ));
-        let answered = AssertUnwindSafe(answering).catch_unwind().await;
+        let answered = AssertUnwindSafe(flow.scope(answering)).catch_unwind().await;
         report.belongs_to(trace.clone(), span);
         let mut response = match answered {
             Ok(Ok(response)) => response,

@@ -17,6 +17,7 @@ use zot_contract::{
 };
 use zot_metrics::MeasuredCache;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::{
     tasks::{BackgroundTasks, BatchCaller, SharedCalls},
     telemetry::chain,
@@ -82,7 +83,8 @@ impl CachingRegistry {
         if !response.has_warning() {
             let begun = self.0.state.lock().store(key, lease, response.clone());
             if let Some(id) = begun {
-                let holding = Arc::clone(&self.0).hold(repository.clone(), id);
+                let holding =
+                    RequestFlow::EXEMPT.scope(Arc::clone(&self.0).hold(repository.clone(), id));
                 self.0.tasks.spawn("hold-read-lease", holding);
             }
         }

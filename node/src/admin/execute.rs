@@ -8,6 +8,7 @@ use zot_admin::{
 };
 use zot_contract::BoxError;
 use zot_oci::RepositoryName;
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::schedule::ProcessRoles;
 
 use super::health::{self, PeerNotes};
@@ -94,7 +95,9 @@ impl NodeAdministration {
                 let default = self.node.stores().first().ok_or("no store is open")?;
                 Ok(zot_backup::record_backup(&default.engine.content).await?)
             }
-            O::ReportHealth => health::report(&self.node, &self.notes, responses).await,
+            O::ReportHealth => {
+                RequestFlow::EXEMPT.scope(health::report(&self.node, &self.notes, responses)).await
+            }
             O::NoteGateway(report) => {
                 self.notes.note_gateway(*report);
                 Ok(())

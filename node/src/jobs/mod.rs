@@ -12,6 +12,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use zot_config::Config;
 use zot_maintenance::Sweeper;
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::{
     schedule::{
         BoxError, Job, JobContext, JobReport, JobScope, JobTiming, ProcessRoles, Scheduler,
@@ -60,13 +61,13 @@ pub(crate) fn start(
         if let Some(holder) = store.holder.clone() {
             let stop = tasks.stop();
             tasks.spawn("hold-bucket", async move {
-                stop.run_until_cancelled(holder.keep()).await;
+                stop.run_until_cancelled(RequestFlow::EXEMPT.scope(holder.keep())).await;
             });
         }
         if let Some(object) = store.identity_object.clone() {
             let stop = tasks.stop();
             tasks.spawn("keep-store-record", async move {
-                stop.run_until_cancelled(object.keep()).await;
+                stop.run_until_cancelled(RequestFlow::EXEMPT.scope(object.keep())).await;
             });
         }
         if let Some(guard) = store.writer_guard.clone() {

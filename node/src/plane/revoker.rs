@@ -8,6 +8,7 @@ use zot_contract::{CallContext, LeaseRevocation, RegistryAdministration as _, Se
 use zot_macros::boxed;
 use zot_oci::RepositoryName;
 use zot_rpc::{NodeDialer, RemoteRegistry};
+use zot_runtime::fairness::RequestFlow;
 use zot_storage::metadata_cache::LeaseRevoker;
 use zot_timing::ExpiringCache;
 
@@ -51,6 +52,9 @@ impl LeaseRevoker for PlaneRevoker {
         let acts = GrantedActions { read: true, ..GrantedActions::default() };
         let grants = GrantedRights::Repository { name: repository.to_string(), acts, from: None };
         let cx = CallContext::internal().claimed(SealedClaim::new(self.sealer.seal("", grants)));
-        node.revoke_lease(&cx, repository, revocation).await.unwrap_or(false)
+        RequestFlow::EXEMPT
+            .scope(node.revoke_lease(&cx, repository, revocation))
+            .await
+            .unwrap_or(false)
     }
 }

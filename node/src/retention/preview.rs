@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use tokio::sync::Semaphore;
 use zot_config::storage::RetentionPolicyConfig;
 use zot_contract::{
     CallContext, PREVIEWED_REMOVALS_MAX, Registry, RegistryCall, RegistryError, RegistryGate,
@@ -12,6 +11,7 @@ use zot_macros::boxed;
 use zot_maintenance::{Retention, RetentionRules as _};
 use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
+use zot_runtime::fairness::{FairLimits, FairSemaphore};
 use zot_runtime::schedule::JobJournal;
 
 use super::{GarbageSettings, held_until};
@@ -34,7 +34,7 @@ pub(crate) struct RetentionPreviews {
     stores: BTreeMap<Option<String>, CollectingStore>,
     projects: ProjectDirectory,
     journal: JobJournal,
-    turns: Semaphore,
+    turns: FairSemaphore,
 }
 
 impl RetentionPreviews {
@@ -52,7 +52,7 @@ impl RetentionPreviews {
         let stores =
             routes.chain([(None, 0)]).map(|(route, number)| (route, collecting(number))).collect();
         let (projects, journal) = (projects.clone(), journal.clone());
-        let turns = Semaphore::new(PREVIEWS_AT_A_TIME);
+        let turns = FairSemaphore::new("retention_previews", FairLimits::new(PREVIEWS_AT_A_TIME));
         Arc::new(Self { registry, stores, projects, journal, turns })
     }
 

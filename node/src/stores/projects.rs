@@ -7,6 +7,7 @@ use zot_config::Config;
 use zot_contract::{BoxError, CallContext};
 use zot_macros::boxed;
 use zot_projects::{ProjectDirectory, StoredProjects, stored_projects, wait_for_projects};
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::{Engine, Error, ProjectWriteCheck, format::FORMAT};
 
@@ -97,7 +98,8 @@ pub(crate) fn start(
             sleep(MARK_AGAIN_AFTER).await;
         }
     };
-    let following = futures::future::join(projects.clone().follow(configurations), marking);
+    let following = RequestFlow::EXEMPT
+        .scope(futures::future::join(projects.clone().follow(configurations), marking));
     tasks.spawn("follow-projects", async move {
         stop.run_until_cancelled(following).await;
     });

@@ -43,6 +43,8 @@ impl From<&CallContext> for v1::Context {
             origin,
             allows_stale: cx.allows_stale,
             shared_with: cx.shared_with,
+            // The transport adds it.
+            flow: None,
         }
     }
 }

@@ -92,6 +92,7 @@ fn context() -> v1::Context {
         origin: Some("registry.example".to_owned()),
         allows_stale: true,
         shared_with: 3,
+        flow: None,
     }
 }
 

@@ -35,6 +35,25 @@ pub struct Context {
     /// The number of other clients for which the gateway makes the same read.
     #[prost(uint32, tag = "20")]
     pub shared_with: u32,
+    /// Absent in calls of older releases, which all count as one tenant.
+    #[prost(message, optional, tag = "24")]
+    pub flow: ::core::option::Option<Flow>,
+}
+/// For whom a call is made, for fair queuing. It grants nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Flow {
+    /// The hash of the tenant's name.
+    #[prost(fixed64, tag = "1")]
+    pub tenant: u64,
+    /// The hash of the client's name within the tenant.
+    #[prost(fixed64, tag = "2")]
+    pub member: u64,
+    /// 0: pull, 1: push, 2: list, 3: background job, 4: exempt. Others count as pulls.
+    #[prost(uint32, tag = "3")]
+    pub class: u32,
+    /// The tenant's turns for each turn of an ordinary tenant.
+    #[prost(uint32, tag = "4")]
+    pub weight: u32,
 }
 /// The parts of a client's request that events mention.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -55,7 +55,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "zot-bucket",
-        "zot-contract zot-http-client zot-macros zot-oci zot-ports zot-timing zot-traces",
+        "zot-contract zot-http-client zot-macros zot-oci zot-ports zot-runtime zot-timing zot-traces",
     ),
     (
         "zot-s3",

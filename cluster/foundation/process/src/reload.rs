@@ -165,7 +165,7 @@ fn load(path: &Path, guard: &mut ReloadGuard, in_use: &Config) -> Result<LoadedC
 
 /// The old configuration with the new settings that need no restart.
 fn taken_up(old: &Config, new: &Config) -> Config {
-    let HttpConfig { realm, read_only, allow_delete, headers, .. } = new.http.clone();
+    let HttpConfig { realm, read_only, allow_delete, headers, weights, .. } = new.http.clone();
     // The rules of a file without projects may open theirs, so they wait for the restart too.
     let access = if old.projects.enable && !new.projects.enable { old } else { new };
     let HttpConfig { auth, access_control, .. } = access.http.clone();
@@ -180,6 +180,7 @@ fn taken_up(old: &Config, new: &Config) -> Config {
             read_only,
             allow_delete,
             headers,
+            weights,
             ..old.http.clone()
         },
         log,

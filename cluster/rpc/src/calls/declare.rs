@@ -27,7 +27,7 @@ macro_rules! service {
                 $($check?;)?
                 $(let fields!($field $(, $more)*) = IntoWire::into_wire($field);)*
                 let message = v1::$request {
-                    context: Some(cx.into()),
+                    context: context_with_flow(cx),
                     $($flag: cx.$flag,)?
                     $($field, $($more,)*)*
                 };
@@ -43,6 +43,7 @@ macro_rules! service {
             $(async fn $method(&self, request: Request<v1::$request>) -> RpcResult<v1::$response> {
                 let message = request.into_inner();
                 let v1::$request { context, $($flag,)? $($field, $($more,)*)* } = message;
+                let flow = flow_of(context.as_ref());
                 let cx: CallContext = required("context", context)?;
                 $(let cx = CallContext { $flag, ..cx };)?
                 $(
@@ -51,7 +52,7 @@ macro_rules! service {
                     let mut storage = None;
                     let $field = <$type as CallArgument<'_>>::pass(value, &mut storage);
                 )*
-                let result = self.registry.$method(&cx $(, $field)*).await;
+                let result = flow.scope(self.registry.$method(&cx $(, $field)*)).await;
                 let value = result.map_err(|error| refusal(&error))?;
                 Ok(Response::new(into_response!(value, $response $({ $($response_field),* })?)))
             })*

@@ -51,6 +51,7 @@ use zot_proto::{
 use self::argument::CallArgument;
 use crate::{
     MANIFEST_BYTES_MAX, RemoteRegistry,
+    flow::{context_with_flow, flow_of},
     legacy_paths::{AdminClient, with_fallback},
     server::{GrpcRegistry, ResponseStream},
     status::{RpcResult, refusal},

@@ -13,7 +13,7 @@ use zot_proto::{
 };
 
 use super::RemoteRegistry;
-use crate::{READ_IDLE_MAX, status};
+use crate::{READ_IDLE_MAX, flow::context_with_flow, status};
 
 type Parts = Streaming<v1::ReadBlobResponse>;
 
@@ -44,7 +44,7 @@ impl RemoteRegistry {
         request: &BlobRequest,
     ) -> Result<FetchedBlob> {
         let message = v1::ReadBlobRequest {
-            context: Some(cx.into()),
+            context: context_with_flow(cx),
             repository: repository.to_string(),
             digest: digest.to_string(),
             ..request.into()
@@ -70,6 +70,7 @@ impl RemoteRegistry {
 
     /// Asks for a blob. The first part of the response, and those to come.
     async fn begin(&self, message: v1::ReadBlobRequest) -> Result<(Option<Part>, Parts)> {
+        let _stream = self.downloads.acquire(READ_IDLE_MAX).await?;
         let mut client = self.blob_streams();
         let call = timeout(READ_IDLE_MAX, client.read_blob(message)).await;
         let response = call

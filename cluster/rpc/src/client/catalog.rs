@@ -6,7 +6,7 @@ use zot_oci::{Descriptor, Digest, RepositoryName};
 use zot_proto::v1;
 
 use super::RemoteRegistry;
-use crate::status;
+use crate::{flow::context_with_flow, status};
 
 impl RemoteRegistry {
     pub(crate) async fn receive_referrers(
@@ -16,7 +16,7 @@ impl RemoteRegistry {
         subject: &Digest,
         page: &PageRequest<Digest>,
     ) -> Result<ListPage<Descriptor>> {
-        let (context, page) = (Some(cx.into()), Some(page.into()));
+        let (context, page) = (context_with_flow(cx), Some(page.into()));
         let message = v1::ListReferrersRequest {
             context,
             repository: repository.to_string(),

@@ -6,6 +6,7 @@ mod cluster;
 mod named_nodes;
 mod notify;
 mod peers;
+mod stream_limit;
 mod uploads;
 
 use std::{
@@ -30,6 +31,7 @@ use zot_proto::v1::{
     upload_service_client::UploadServiceClient, user_service_client::UserServiceClient,
 };
 
+use self::stream_limit::StreamLimit;
 use crate::{
     InvalidAddress, MESSAGE_BYTES_MAX, NodeDialer,
     lanes::LanePool,
@@ -63,6 +65,10 @@ pub struct RemoteRegistry {
     /// For calls without a body, so that blobs do not delay them.
     pub(crate) calls: Channel,
     streams: Arc<BodyChannels>,
+    /// Limits the calls on `calls`.
+    unary_calls: StreamLimit,
+    /// Limits the downloads on `streams` that have not begun.
+    downloads: StreamLimit,
     lanes: LanePool,
     prover: RequestProver,
     deadline: Duration,
@@ -92,6 +98,8 @@ impl RemoteRegistry {
             calls: dialer.channel(address)?,
             address: address.into(),
             streams,
+            unary_calls: StreamLimit::new(1),
+            downloads: StreamLimit::new(STREAM_CONNECTIONS),
             lanes,
             prover: dialer.prover(),
             deadline: DEADLINE,
@@ -189,6 +197,7 @@ impl RemoteRegistry {
         &self,
         call: impl Future<Output = RpcResult<T>>,
     ) -> Result<T, RegistryError> {
+        let _stream = self.unary_calls.acquire(self.deadline).await?;
         let response =
             timeout(self.deadline, call).await.map_err(|_| status::overdue(self.deadline))?;
         response.map(Response::into_inner).map_err(|refusal| self.named(status::error(&refusal)))

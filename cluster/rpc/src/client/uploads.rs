@@ -19,6 +19,7 @@ use zot_proto::{
 use super::RemoteRegistry;
 use crate::{
     PIECE_BYTES_MAX,
+    flow::context_with_flow,
     status::{self, RpcResult},
 };
 
@@ -31,7 +32,7 @@ impl RemoteRegistry {
         chunk: UploadChunk,
     ) -> Result<UploadStatus> {
         use append_upload_request::Part;
-        let header = Part::Header(ChunkHeader::of(&chunk, cx, repository, upload));
+        let header = Part::Header(header(&chunk, cx, repository, upload));
         let (body, breakage) = body(chunk);
         let parts = stream::once(future::ready(header)).chain(body.map(Part::Body));
         let messages = parts.map(|part| v1::AppendUploadRequest { part: Some(part) });
@@ -50,7 +51,7 @@ impl RemoteRegistry {
         digest: &Digest,
     ) -> Result<()> {
         use finish_upload_request::Part;
-        let header = ChunkHeader::of(&chunk, cx, repository, upload);
+        let header = header(&chunk, cx, repository, upload);
         let header =
             Part::Header(v1::FinishHeader { chunk: Some(header), digest: digest.to_string() });
         let (body, breakage) = body(chunk);
@@ -60,6 +61,18 @@ impl RemoteRegistry {
             .check_response(self.upload_streams().finish_upload(messages).await)
             .map(|v1::FinishUploadResponse {}| ())
             .map_err(|error| self.named(error))
+    }
+}
+
+fn header(
+    chunk: &UploadChunk,
+    cx: &CallContext,
+    repository: &RepositoryName,
+    upload: UploadId,
+) -> v1::ChunkHeader {
+    v1::ChunkHeader {
+        context: context_with_flow(cx),
+        ..ChunkHeader::of(chunk, cx, repository, upload)
     }
 }
 

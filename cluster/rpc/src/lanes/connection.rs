@@ -129,6 +129,18 @@ impl LaneConnection {
         self.bytes.is_empty() && self.io.read(&mut [0]).now_or_never().is_none()
     }
 
+    /// Ends when the other end closes the lane without sending more.
+    pub(super) async fn closed(&mut self) -> io::Error {
+        if self.bytes.is_empty() {
+            match self.io.read_buf(&mut self.bytes).await {
+                Ok(0) => return io::ErrorKind::UnexpectedEof.into(),
+                Err(error) => return error,
+                Ok(_) => {}
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Waits until bytes arrive.
     pub(super) async fn begin(&mut self) -> io::Result<()> {
         if self.bytes.is_empty() { self.fill(MESSAGE_ROOM_BYTES).await } else { Ok(()) }

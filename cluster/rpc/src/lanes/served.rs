@@ -259,11 +259,16 @@ impl ServerLane {
         }
     }
 
-    /// Waits for `future`, and sends heartbeats in the meantime.
+    /// Waits for `future`, and sends heartbeats in the meantime. Drops it if the caller leaves.
     async fn alive_while<T>(&mut self, future: impl Future<Output = T>) -> io::Result<T> {
         tokio::pin!(future);
         loop {
-            if let Ok(value) = timeout(ALIVE_EVERY, &mut future).await {
+            let waited = tokio::select! {
+                biased;
+                waited = timeout(ALIVE_EVERY, &mut future) => waited,
+                error = self.inbound.closed() => return Err(error),
+            };
+            if let Ok(value) = waited {
                 return Ok(value);
             }
             let mut alive = BytesMut::new();

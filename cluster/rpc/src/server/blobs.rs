@@ -12,6 +12,7 @@ use zot_proto::{
 use super::{GrpcRegistry, ResponseStream};
 use crate::{
     PIECE_BYTES_MAX,
+    flow::flow_of,
     status::{Refusal, refusal},
 };
 
@@ -38,11 +39,13 @@ impl GrpcRegistry {
         let (repository, digest) =
             (parse("repository", &asked.repository)?, parse("digest", &asked.digest)?);
         let request = BlobRequest::try_from(&asked)?;
+        let flow = flow_of(asked.context.as_ref());
         let (cx, range) = (required("context", asked.context)?, request.range);
         let fetched = if asked.elsewhere || asked.segmented || asked.segment.is_some() {
-            self.registry.fetch_blob(&cx, &repository, &digest, &request).await
+            flow.scope(self.registry.fetch_blob(&cx, &repository, &digest, &request)).await
         } else {
-            self.registry.read_blob(&cx, &repository, &digest, range).await.map(FetchedBlob::Here)
+            let reading = self.registry.read_blob(&cx, &repository, &digest, range);
+            flow.scope(reading).await.map(FetchedBlob::Here)
         };
         Ok((fetched.map_err(|error| refusal(&error))?, range))
     }

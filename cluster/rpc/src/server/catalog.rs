@@ -12,6 +12,7 @@ use zot_proto::{
 use super::{GrpcRegistry, ResponseStream};
 use crate::{
     PIECE_BYTES_MAX,
+    flow::flow_of,
     status::{Refusal, refusal},
 };
 
@@ -22,10 +23,10 @@ impl GrpcRegistry {
     ) -> Result<ResponseStream<v1::ReferrersPart>, Refusal> {
         let (repository, subject) =
             (parse("repository", &asked.repository)?, parse("subject", &asked.subject)?);
+        let flow = flow_of(asked.context.as_ref());
         let (cx, page) = (required("context", asked.context)?, required("page", asked.page)?);
-        let page = self
-            .registry
-            .list_referrers(&cx, &repository, &subject, &page)
+        let page = flow
+            .scope(self.registry.list_referrers(&cx, &repository, &subject, &page))
             .await
             .map_err(|error| refusal(&error))?;
         Ok(stream::iter(parts(page).into_iter().map(Ok)).boxed())

@@ -14,6 +14,7 @@ use zot_admin::{AdminCall, AdminMessage, failure};
 use zot_cluster::{ClusterView, NodeId};
 use zot_contract::RegistryChanges;
 use zot_proto::v1::{self, cluster_service_server::ClusterService};
+use zot_runtime::fairness::RequestFlow;
 
 use super::ResponseStream;
 use crate::{
@@ -79,7 +80,11 @@ impl ClusterService for ServedCluster {
 
     async fn status(&self, request: Request<v1::StatusRequest>) -> RpcResult<v1::ClusterStatus> {
         let probes = self.admitted(request)?.probe_stores;
-        let store_failures = if probes { self.plane.probe_stores().await } else { Vec::new() };
+        let store_failures = if probes {
+            RequestFlow::EXEMPT.scope(self.plane.probe_stores()).await
+        } else {
+            Vec::new()
+        };
         let status = state_message(self.plane.status().await?);
         Ok(Response::new(v1::ClusterStatus { store_failures, ..status }))
     }

@@ -16,7 +16,10 @@ use zot_proto::{
 };
 
 use super::GrpcRegistry;
-use crate::status::{Refusal, RpcResult, cause, refusal};
+use crate::{
+    flow::flow_of,
+    status::{Refusal, RpcResult, cause, refusal},
+};
 
 /// How long the next piece of a body may take to come. Callers that vanish are noticed sooner,
 /// because they respond to no pings, and callers have limits of their own: this one is for those
@@ -28,13 +31,16 @@ impl GrpcRegistry {
         &self,
         mut messages: Streaming<v1::AppendUploadRequest>,
     ) -> RpcResult<v1::UploadStatusResponse> {
-        let header = match messages.message().await?.and_then(|message| message.part) {
-            Some(append_upload_request::Part::Header(header)) => ChunkHeader::try_from(header)?,
+        let (flow, header) = match messages.message().await?.and_then(|message| message.part) {
+            Some(append_upload_request::Part::Header(header)) => {
+                (flow_of(header.context.as_ref()), ChunkHeader::try_from(header)?)
+            }
             _ => return Err(MalformedMessage::Order { expected: "the header of a chunk" }.into()),
         };
         let chunk = chunk(&header, messages);
-        let appended =
-            self.registry.append_upload(&header.cx, &header.repository, header.upload, chunk).await;
+        let appending =
+            self.registry.append_upload(&header.cx, &header.repository, header.upload, chunk);
+        let appended = flow.scope(appending).await;
         Ok(Response::new(appended.map_err(|error| refusal(&error))?.into()))
     }
 
@@ -42,10 +48,11 @@ impl GrpcRegistry {
         &self,
         mut messages: Streaming<v1::FinishUploadRequest>,
     ) -> RpcResult<v1::FinishUploadResponse> {
-        let (header, digest): (ChunkHeader, _) =
+        let (flow, header, digest): (_, ChunkHeader, _) =
             match messages.message().await?.and_then(|message| message.part) {
                 Some(finish_upload_request::Part::Header(finish)) => {
-                    (required("chunk", finish.chunk)?, parse("digest", &finish.digest)?)
+                    let flow = flow_of(finish.chunk.as_ref().and_then(|it| it.context.as_ref()));
+                    (flow, required("chunk", finish.chunk)?, parse("digest", &finish.digest)?)
                 }
                 _ => {
                     return Err(
@@ -54,11 +61,14 @@ impl GrpcRegistry {
                 }
             };
         let chunk = chunk(&header, messages);
-        let finished = self
-            .registry
-            .finish_upload(&header.cx, &header.repository, header.upload, chunk, &digest)
-            .await;
-        finished.map_err(|error| refusal(&error))?;
+        let finishing = self.registry.finish_upload(
+            &header.cx,
+            &header.repository,
+            header.upload,
+            chunk,
+            &digest,
+        );
+        flow.scope(finishing).await.map_err(|error| refusal(&error))?;
         Ok(Response::new(v1::FinishUploadResponse {}))
     }
 }

@@ -29,7 +29,7 @@ pub const PIECE_BYTES_MAX: usize = 256 * 1024;
 /// trip of 1 ms this allows 1 GB/s.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// The most calls on one connection at a time. Others wait.
-const STREAMS_MAX: u32 = 1000;
+pub(crate) const STREAMS_MAX: u32 = 1000;
 /// How many calls on a connection may be cancelled before a busy node has examined them. One more
 /// ends the connection with all of its calls. The default of 20 protects against strangers;
 /// gateways cancel a call for every client that goes away, and when another member was faster.

@@ -7,6 +7,7 @@ mod failures;
 mod files;
 mod lanes;
 mod legacy_paths;
+mod overload;
 mod scripted;
 mod secured;
 mod streams;

@@ -2,7 +2,6 @@
 
 pub mod bearer;
 mod certificate;
-mod check_limit;
 mod credentials;
 mod foreign_logins;
 mod hashing;

@@ -2,6 +2,7 @@
 
 mod cache;
 mod changes;
+mod consumers;
 mod cooldown;
 mod health;
 mod members;
@@ -15,6 +16,7 @@ use zot_cluster::AuditedChange;
 
 use crate::{format, frame::PageFrame, storage_overview::StorageOverview};
 
+pub use consumers::{ConsumerKind, ConsumerUsage, TopConsumer};
 pub use trust::TrustedKeyView;
 
 /// The state of the registry, for administrators.
@@ -24,6 +26,8 @@ pub struct OperationsPage {
     pub findings: Vec<HealthFinding>,
     /// The processes that store images.
     pub overview: StorageOverview,
+    /// The largest consumers of this gateway.
+    pub consumers: Vec<TopConsumer>,
     /// The keys and certificates whose signatures are trusted; nothing if signatures are not
     /// verified.
     pub keys: Option<Vec<TrustedKeyView>>,
@@ -36,7 +40,7 @@ pub struct OperationsPage {
 
 /// The Operations page.
 pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
-    let OperationsPage { findings, overview, keys, changes, may_change } = page;
+    let OperationsPage { findings, overview, consumers, keys, changes, may_change } = page;
     let content = html! {
         h1 { "Operations" }
         div data-live="10" {
@@ -50,6 +54,7 @@ pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
             (cooldown::held_back(overview, frame.now_unix_ms, *may_change))
             (plans::copies(&overview.upstreams(), frame.now_unix_ms))
             (cache::savings(&overview.traffic()))
+            (consumers::top_consumers(consumers))
             @if let Some(changes) = changes { (changes::last_changes(changes, frame.now_unix_ms)) }
         }
         @if let Some(keys) = keys { (trust::trusted_keys(frame, keys, *may_change)) }

@@ -20,6 +20,7 @@ use super::{
     access::{client_rights::ClientRights, project_service::project_service},
     error::HttpRefusal,
     outages::DatabaseOutages,
+    tenants::consumers::RecentConsumers,
     uri::query::QueryParameters,
 };
 use crate::{
@@ -47,6 +48,8 @@ pub(crate) struct HandlerContext<'a> {
     pub(crate) pull_rules: &'a PullRuleJudge,
     /// The repositories whose database is unreachable.
     pub(crate) outages: &'a DatabaseOutages,
+    /// The recent usage of clients, if it is counted.
+    pub(crate) consumers: Option<&'a RecentConsumers>,
     /// Describes the processes that store images.
     pub(crate) storage_overview: &'a StorageOverviewSource,
     /// Executes administrative operations.

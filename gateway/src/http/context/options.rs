@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use zot_config::{
     extensions::{MetricsConfig, UpstreamNamespaces},
-    http::{IpNetwork, LayerUrlFilter},
+    http::{IpNetwork, LayerUrlFilter, TenantWeights},
 };
 use zot_contract::PAGE_ENTRIES_MAX;
 use zot_project_service::FileSettings;
@@ -39,6 +39,8 @@ pub struct GatewayOptions {
     pub early_requests_wait: Duration,
     /// The proxies whose `X-Forwarded-For` counts (`http.trustedProxies`).
     pub trusted_proxies: Vec<IpNetwork>,
+    /// The shares of tenants under overload (`http.weights`).
+    pub weights: TenantWeights,
     /// `http.externalUrl`; empty if it is not set.
     pub external_url: String,
     /// The upstreams whose content is here.
@@ -70,6 +72,7 @@ impl Default for GatewayOptions {
             body_progress: Duration::from_secs(60),
             early_requests_wait: Duration::from_secs(3),
             trusted_proxies: Vec::new(),
+            weights: TenantWeights::default(),
             external_url: String::new(),
             namespaces: UpstreamNamespaces::default(),
             metrics: None,

@@ -45,6 +45,11 @@ impl BrowserRequest<'_> {
         let shown = OperationsPage {
             findings: diagnoses.into_iter().flat_map(|diagnosis| diagnosis.findings).collect(),
             overview,
+            consumers: self
+                .call
+                .consumers
+                .map(|it| it.top(Instant::now().into_std()))
+                .unwrap_or_default(),
             keys,
             changes,
             may_change: self.call.permit.may_administer(),

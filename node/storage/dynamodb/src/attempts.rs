@@ -12,7 +12,6 @@ use zot_runtime::tasks::spawn;
 use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{
-    admission::{CallPriority, LoadSignal},
     calls::DynamoOperation,
     connection::DynamoConnection,
     failure::{DynamoFailure, DynamoFailureKind},
@@ -59,7 +58,7 @@ impl<'a> DynamoCallAttempts<'a> {
         let (admission, counters) = (connection.admission.clone(), connection.counters.clone());
         let (clock, attempt) = (connection.clock.clone(), Box::pin(attempt));
         let admitted = async move {
-            let _permit = admission.enter(CallPriority::of(operation), give_up).await?;
+            let _permit = admission.enter(operation, give_up).await?;
             counters.count(operation);
             let (signed_ahead, begun) = (clock.ahead_seconds(), Instant::now());
             let call = MeasuredStore::DynamoDb.call(operation.name());
@@ -67,7 +66,7 @@ impl<'a> DynamoCallAttempts<'a> {
             // A refused condition is a response too. `wait` counts the errors.
             call.ended(false);
             if made.is_ok() {
-                admission.learn(begun, LoadSignal::Answered);
+                admission.record_response(begun);
             }
             Some((signed_ahead, begun, made))
         };
@@ -126,7 +125,7 @@ impl<'a> DynamoCallAttempts<'a> {
             _ => self.connection.silence.end(),
         }
         if matches!(kind, DynamoFailureKind::Unsure | DynamoFailureKind::Throttled) {
-            self.connection.admission.learn(self.begun, LoadSignal::TooMuch);
+            self.connection.admission.record_overload(self.begun);
         }
         if kind == DynamoFailureKind::Refused {
             return Err(Error::remote(format!("call {:?} in DynamoDB", self.operation), failure));

@@ -7,11 +7,10 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_postgres::Row;
-use tokio_util::task::AbortOnDropHandle;
 use zot_config::postgresql::PostgresDeployment;
 use zot_metrics::MeasuredStore;
 use zot_ports::{Error, Result, metadata::OutageDetector};
-use zot_runtime::tasks::spawn;
+use zot_runtime::tasks::spawn_admitted;
 use zot_timing::{ExponentialBackoff, jitter};
 
 use crate::{
@@ -102,14 +101,16 @@ impl PostgresDatabase {
             _ => self.options.attempt_timeout,
         };
         let pool = self.pool.clone();
-        let attempt = spawn(async move {
-            let leased = timeout_at(give_up, pool.lease(call.is_change)).await;
+        let is_change = call.is_change;
+        let leasing = async move { timeout_at(give_up, pool.lease(is_change)).await };
+        // A call that was sent runs to its end: cancelling it would cost the connection.
+        let attempt = spawn_admitted(leasing, move |leased| async move {
             let mut lease = leased.unwrap_or(Err(PostgresFailure::Crowded))?;
             timeout(longest, lease.make(&call))
                 .await
                 .unwrap_or(Err(PostgresFailure::Unanswered(longest)))
         });
-        AbortOnDropHandle::new(attempt).await.map_err(PostgresFailure::Interrupted)?
+        attempt.await.map_err(PostgresFailure::Interrupted)?
     }
 
     /// Converts the last failure of a call. If no server responds, it may be only this process that

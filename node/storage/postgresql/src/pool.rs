@@ -8,11 +8,14 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
-    sync::{AcquireError, OwnedSemaphorePermit, Semaphore, watch},
+    sync::watch,
     time::{Instant, sleep},
 };
 use tokio_postgres::Row;
-use zot_runtime::tasks::spawn;
+use zot_runtime::{
+    fairness::{FairLimits, FairPermit, FairSemaphore, QueueFull},
+    tasks::spawn,
+};
 
 use crate::{
     dialer::PostgresDialer,
@@ -27,13 +30,15 @@ const IDLE_MAX: Duration = Duration::from_secs(5 * 60);
 const SHRUNK_FOR: Duration = Duration::from_secs(5);
 /// How often the log repeats that the server rejects connections.
 const WARN_EVERY: Duration = Duration::from_secs(60);
+/// While several tenants are active, one in so many connections is kept for those that have none.
+const RESERVED_ONE_IN: usize = 12;
 
 /// The connections to the primary.
 #[derive(Debug)]
 pub(crate) struct PostgresPool {
     pub(crate) dialer: PostgresDialer,
-    all: Arc<Semaphore>,
-    changes: Arc<Semaphore>,
+    all: FairSemaphore,
+    changes: FairSemaphore,
     idle: Mutex<Vec<PostgresLink>>,
     /// Each open connection has a clone.
     open: Arc<()>,
@@ -52,16 +57,18 @@ pub(crate) struct PostgresLease {
     is_busy: bool,
     /// Whether the call changes rows.
     is_change: bool,
-    permits: Vec<OwnedSemaphorePermit>,
+    permits: Vec<FairPermit>,
 }
 
 impl PostgresPool {
     pub(crate) fn new(dialer: PostgresDialer, connections_max: usize) -> Self {
         let changes = (connections_max - connections_max / 4).max(1);
+        let limits =
+            |units| FairLimits::new(units).reserving(units / RESERVED_ONE_IN).lending_reserve();
         Self {
             dialer,
-            all: Arc::new(Semaphore::new(connections_max)),
-            changes: Arc::new(Semaphore::new(changes)),
+            all: FairSemaphore::new("database", limits(connections_max)),
+            changes: FairSemaphore::new("database_changes", limits(changes)),
             idle: Mutex::default(),
             open: Arc::default(),
             history: watch::Sender::default(),
@@ -86,13 +93,13 @@ impl PostgresPool {
         self: &Arc<Self>,
         is_change: bool,
     ) -> Result<PostgresLease, PostgresFailure> {
-        let closed = |_: AcquireError| PostgresFailure::Crowded;
+        let crowded = |_: QueueFull| PostgresFailure::Crowded;
         let mut permits = Vec::with_capacity(2);
         if is_change {
-            permits.push(self.changes.clone().acquire_owned().await.map_err(closed)?);
+            permits.push(self.changes.acquire().await.map_err(crowded)?);
         }
         loop {
-            let permit = self.all.clone().acquire_owned().await.map_err(closed)?;
+            let permit = self.all.acquire().await.map_err(crowded)?;
             let linked = match self.take_idle() {
                 Some(link) => Ok(link),
                 // Boxed, because each call would have to allocate the large future.
@@ -133,7 +140,7 @@ impl PostgresPool {
     }
 
     /// Withholds the permit of a rejected connection for a while.
-    fn shrink(&self, permit: OwnedSemaphorePermit, failure: &PostgresFailure) {
+    fn shrink(&self, permit: FairPermit, failure: &PostgresFailure) {
         let mut warned = self.warned.lock();
         if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             *warned = Some(Instant::now());
@@ -170,7 +177,7 @@ impl PostgresPool {
     /// there. Until then, the connection counts as used: otherwise each attempt would occupy
     /// another one of the server's processes. Nor is the change cancelled: if it waits for
     /// standbys, the server would show it to everybody although they do not have it.
-    async fn settle(self: Arc<Self>, link: PostgresLink, permits: Vec<OwnedSemaphorePermit>) {
+    async fn settle(self: Arc<Self>, link: PostgresLink, permits: Vec<FairPermit>) {
         let mut history = self.history.subscribe();
         let is_idle = tokio::select! {
             is_idle = link.wait_until_idle() => is_idle,

@@ -142,6 +142,9 @@ impl S3HttpClient {
             HttpFailure::Stalled(stalled) => ConnectorError::timeout(stalled.into()),
             // A failure below HTTP may not happen on another connection, so the SDK may retry.
             HttpFailure::Broken(error) => ConnectorError::io(error.into()),
+            HttpFailure::Crowded | HttpFailure::Interrupted(_) => {
+                ConnectorError::timeout(failure.into())
+            }
         })?;
         if response.status() == StatusCode::FORBIDDEN
             && self.clock.correct(date(response.headers()), signed)

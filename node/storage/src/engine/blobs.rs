@@ -8,7 +8,7 @@ use zot_macros::boxed;
 use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_ports::blobs::Opened;
 
-use super::{Engine, uploads::detached};
+use super::Engine;
 use crate::{
     content::bytes_in_range,
     tables::{
@@ -76,7 +76,9 @@ impl Blobs for Engine {
         let writer = self.blob_writer();
         let (cx, repository, digest, from) =
             (cx.clone(), repository.clone(), *digest, from.cloned());
-        detached(async move { writer.mount(&cx, &repository, &digest, from.as_ref()).await }).await
+        self.change_limit
+            .run(async move { writer.mount(&cx, &repository, &digest, from.as_ref()).await })
+            .await
     }
 
     async fn delete_blob(

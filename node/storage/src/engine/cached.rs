@@ -7,6 +7,7 @@ use zot_contract::{
     CachedPulls, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, StoredManifest,
 };
 use zot_oci::{ManifestReference, RepositoryName};
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::{tasks::spawn, telemetry::chain};
 
 use super::Engine;
@@ -54,6 +55,8 @@ impl Engine {
         // In a task, so that a slow database does not delay the response to a revocation.
         let name = repository.clone();
         spawn(async move {
+            // Statistics are not exempt from queuing, as the renewal is.
+            RequestFlow::SHARED.make_current();
             for pulled in pulls {
                 if let Err(error) = engine.count_cached_pulls(&name, pulled).await {
                     tracing::debug!(repository = %name, error = %chain(&error), "some pulls are missing from the statistics");

@@ -7,6 +7,7 @@ mod blob_writer;
 mod blobs;
 mod cached;
 mod catalog;
+mod change_limit;
 
 mod images;
 
@@ -90,6 +91,7 @@ pub struct Engine {
     /// The saved state of uploads.
     pub sessions: Arc<dyn UploadSessionStore>,
     uploads: Arc<OpenUploads>,
+    change_limit: change_limit::ChangeLimit,
     /// The repositories that clients are uploading to.
     pub activity: Arc<UploadActivity>,
     /// How long a client may use a link to a blob; without it, clients get no links.
@@ -148,6 +150,7 @@ impl Engine {
             content,
             sessions,
             uploads: Arc::default(),
+            change_limit: Default::default(),
             activity: Arc::default(),
             links_valid_for: None,
             metadata_cache: None,

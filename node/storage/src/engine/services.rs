@@ -13,6 +13,7 @@ impl Engine {
     /// Pushes and deletes manifests.
     pub fn manifest_writer(&self) -> ManifestWriter {
         ManifestWriter {
+            change_limit: self.change_limit.clone(),
             content: self.content.clone(),
             quotas: self.quotas.clone(),
             layouts: self.layouts.clone(),

@@ -13,6 +13,7 @@ use zot_ports::metadata::{
     CommitOutcome, ConflictRetries, MetadataStore, Row, RowCondition, RowKey, TableRow,
     Transaction, retry_conflicts,
 };
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::{tasks::spawn, telemetry::chain};
 use zot_timing::LeaseStopwatch;
 
@@ -49,7 +50,7 @@ pub(super) async fn keep_renewing(cache: Weak<MetadataCache>) {
             spawn(async move { cache.unlist(&name, token).await.ok() });
         }
         // If this fails, clients read the database until the next one succeeds.
-        timeout(LEASE, cache.renew_all()).await.ok();
+        timeout(LEASE, RequestFlow::EXEMPT.scope(cache.renew_all())).await.ok();
     }
 }
 

@@ -46,6 +46,7 @@ use tokio::{
 };
 use zot_macros::boxed;
 use zot_ports::writers::WriterConflict;
+use zot_runtime::fairness::RequestFlow;
 use zot_runtime::tasks::spawn;
 
 use crate::{Error, Result};
@@ -130,7 +131,7 @@ struct HeartbeatTask(AbortHandle);
 
 impl HeartbeatTask {
     fn spawn(task: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(spawn(task).abort_handle())
+        Self(spawn(RequestFlow::EXEMPT.scope(task)).abort_handle())
     }
 }
 

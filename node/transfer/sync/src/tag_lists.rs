@@ -184,7 +184,7 @@ impl UpstreamTagLists {
         source: UpstreamRepository,
     ) -> Listed {
         let begun = Instant::now();
-        let Ok(turn) = timeout(TIMEOUT, source.upstream.listings.acquire()).await else {
+        let Ok(Ok(turn)) = timeout(TIMEOUT, source.upstream.listings.acquire()).await else {
             return Err(UpstreamFailure::unavailable(
                 "too many of its tag lists are being fetched",
             ));

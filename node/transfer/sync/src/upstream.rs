@@ -2,7 +2,6 @@
 
 use std::{borrow::Borrow, path::Path, sync::Arc, time::Duration};
 
-use tokio::sync::Semaphore;
 use zot_config::{
     InvalidRepositoryPattern,
     extensions::{InvalidPrefix, RepositoryNames, SyncRegistry},
@@ -12,6 +11,7 @@ use zot_oci::{ManifestReference, RepositoryName};
 use zot_registry_client::{
     CacheChain, InvalidRegistry, RegistryClient, RemoteRepository, RequestDeadlines,
 };
+use zot_runtime::fairness::{FairLimits, FairSemaphore};
 
 use crate::{
     cooldown::rule::{CooldownRule, CooldownRules},
@@ -42,9 +42,9 @@ pub(crate) struct UpstreamRegistry {
     /// How long its tag lists are cached; nothing if clients get only the tags here.
     pub(crate) tag_list_ttl: Option<Duration>,
     /// Turns for copying whole images: what clients wait for goes first.
-    pub(crate) copies: Semaphore,
+    pub(crate) copies: FairSemaphore,
     /// Turns for fetching tag lists for clients.
-    pub(crate) listings: Semaphore,
+    pub(crate) listings: FairSemaphore,
 }
 
 /// A repository of an upstream.
@@ -104,8 +104,8 @@ impl UpstreamRegistry {
                 absent: config.missing_check_interval,
             },
             tag_list_ttl: config.list_upstream_tags.then_some(config.tag_list_check_interval),
-            copies: Semaphore::new(COPIES_MAX),
-            listings: Semaphore::new(LISTINGS_MAX),
+            copies: FairSemaphore::new("upstream_copies", FairLimits::new(COPIES_MAX)),
+            listings: FairSemaphore::new("upstream_lists", FairLimits::new(LISTINGS_MAX)),
         })
     }
 

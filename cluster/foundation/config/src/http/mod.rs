@@ -11,6 +11,7 @@ pub mod pull_rules;
 pub(crate) mod ratelimit;
 mod strangers;
 pub(crate) mod tls;
+mod weights;
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -24,6 +25,7 @@ pub use limits::HttpLimits;
 pub use network::IpNetwork;
 pub use ratelimit::{MethodRate, RateLimit};
 pub use tls::{ClientCertificateUse, HttpTls, TlsVersion};
+pub use weights::TenantWeights;
 
 use self::auth::LoginWay;
 use crate::key_path::KeyPath;
@@ -73,6 +75,8 @@ section! {
         "trustedProxies" => trusted_proxies: Vec<IpNetwork> = Vec::new();
         /// Rate limits, in requests per second per client.
         "ratelimit" => ratelimit: Option<RateLimit> = None;
+        /// Larger shares under overload, for projects and users.
+        "weights" => weights: TenantWeights = TenantWeights::default();
         /// Compatibility modes. `docker2s2` accepts Docker's media types, which `docker push`
         /// sends; `distribution` behaves as Distribution does, where that differs from zot.
         "compat" => compat: Vec<String> = vec![DOCKER_SCHEMA_2.to_owned()];
@@ -189,6 +193,7 @@ impl HttpConfig {
         if let Some(ratelimit) = &self.ratelimit {
             ratelimit.check(&path.key("ratelimit"), report);
         }
+        self.weights.check(&path.key("weights"), report);
         self.auth.check(self.tls.as_ref(), &path.key("auth"), report);
         if let Some(openid) = &self.auth.openid {
             self.check_own_url(&path.key("externalUrl"), report);

@@ -110,7 +110,7 @@ pub struct RequestFlow {
 impl RequestFlow {
     /// The flow of work that must not wait behind requests.
     pub const EXEMPT: Self = Self::of_tenant(FlowKey(0)).with_class(FlowClass::Exempt);
-    /// The flow of work for several tenants, and of all work outside a [`Self::scope`].
+    /// The flow of all work outside a [`Self::scope`], which serves no tenant in particular.
     pub const SHARED: Self = Self::of_tenant(FlowKey(1));
     /// The flow of background jobs.
     pub const BACKGROUND: Self = Self::of_tenant(FlowKey(2)).with_class(FlowClass::Background);

@@ -6,10 +6,15 @@
 
 mod adaptive;
 mod flow;
+mod joined;
 mod metrics;
 mod queue;
 mod semaphore;
 
 pub use adaptive::{AdaptiveLimit, LimitRange, LoadSignal};
 pub use flow::{FlowClass, FlowKey, FlowScope, RequestFlow, client_network};
+pub(crate) use joined::JoinedFlows;
 pub use semaphore::{FairLimits, FairPermit, FairSemaphore, QueueFull};
+
+#[cfg(test)]
+mod tests;

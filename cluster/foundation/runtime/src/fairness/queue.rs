@@ -181,7 +181,7 @@ impl<K: QueueKey, Q: WaiterQueue> WaiterQueue for TurnQueues<K, Q> {
         let key = K::of(ticket);
         let mut queue = self.unschedule(key)?;
         let value = queue.waiters.remove(ticket, is_served);
-        if is_served {
+        if is_served && ticket.flow.class != FlowClass::Exempt {
             // A waiter that is served early, from a reserve, must not move the clock past others.
             if self.turns.keys().next().is_none_or(|next| queue.turn < *next) {
                 self.clock = self.clock.max(queue.turn.due);

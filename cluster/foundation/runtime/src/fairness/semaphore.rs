@@ -2,13 +2,15 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
-use zot_metrics::GaugeGuard;
+use zot_macros::boxed;
 
 use super::{
     flow::{FlowClass, FlowKey, RequestFlow},
-    metrics,
+    joined::JoinedFlows,
+    metrics::{MeasuredWait, REJECTED},
     queue::{FairQueue, QueueTicket, TicketCounter, WaiterQueue as _},
 };
 
@@ -100,8 +102,6 @@ struct QueuePlace<'a> {
     semaphore: &'a FairSemaphore,
     ticket: QueueTicket,
     granted: oneshot::Receiver<UnitSource>,
-    since: Instant,
-    _counted: GaugeGuard,
 }
 
 impl FairSemaphore {
@@ -125,7 +125,7 @@ impl FairSemaphore {
     ) -> Result<FairPermit, QueueFull> {
         match self.try_acquire_for(flow, units) {
             Some(permit) => Ok(permit),
-            None => Box::pin(self.wait(flow, units)).await,
+            None => self.wait(flow, units).await,
         }
     }
 
@@ -144,16 +144,50 @@ impl FairSemaphore {
         Some(FairPermit { semaphore: self.clone(), tenant: flow.tenant, units, source })
     }
 
+    #[boxed]
     async fn wait(&self, flow: RequestFlow, units: usize) -> Result<FairPermit, QueueFull> {
-        let (resource, (sender, granted)) = (self.0.resource, oneshot::channel());
-        let ticket = self.0.state.lock().enqueue(flow, units, sender);
-        let (since, _counted) = (Instant::now(), metrics::WAITING.count([resource]));
-        let mut place = QueuePlace { semaphore: self, ticket, granted, since, _counted };
-        let granted = (&mut place.granted).await;
+        let resource = self.0.resource;
+        let _measured = MeasuredWait::begin(resource, flow.class);
+        let granted = match JoinedFlows::current() {
+            None => self.wait_in_queue(flow, units).await,
+            Some(joined) => self.wait_in_queues(flow, &joined, units).await,
+        };
         // Adding 0 creates the counter, so that alerts see its first increase.
-        metrics::REJECTED.add([resource], granted.is_err().into());
-        let source = granted.map_err(|_| QueueFull { resource })?;
-        Ok(FairPermit { semaphore: self.clone(), tenant: flow.tenant, units, source })
+        REJECTED.add([resource], granted.is_none().into());
+        granted.ok_or(QueueFull { resource })
+    }
+
+    async fn wait_in_queue(&self, flow: RequestFlow, units: usize) -> Option<FairPermit> {
+        let (sender, granted) = oneshot::channel();
+        let ticket = self.0.state.lock().enqueue(flow, units, sender);
+        let mut place = QueuePlace { semaphore: self, ticket, granted };
+        let source = (&mut place.granted).await.ok()?;
+        Some(FairPermit { semaphore: self.clone(), tenant: flow.tenant, units, source })
+    }
+
+    /// Waits for the first turn of any flow that needs the work.
+    async fn wait_in_queues(
+        &self,
+        flow: RequestFlow,
+        joined: &JoinedFlows,
+        units: usize,
+    ) -> Option<FairPermit> {
+        let mut places = FuturesUnordered::from_iter([self.wait_in_queue(flow, units)]);
+        let mut others = 0;
+        loop {
+            tokio::select! {
+                biased;
+                other = joined.next_after(others) => {
+                    places.push(self.wait_in_queue(other, units));
+                    others += 1;
+                }
+                granted = places.next() => {
+                    if let Some(permit) = granted? {
+                        return Some(permit);
+                    }
+                }
+            }
+        }
     }
 
     /// Changes the limits. Permits beyond them stay valid.
@@ -303,7 +337,6 @@ impl Drop for FairPermit {
 impl Drop for QueuePlace<'_> {
     fn drop(&mut self) {
         let (shared, QueueTicket { flow, units, .. }) = (&self.semaphore.0, self.ticket);
-        metrics::WAITED.observe([shared.resource, flow.class.name()], self.since.elapsed());
         let mut state = shared.state.lock();
         match self.granted.try_recv() {
             Ok(source) => state.release(flow.tenant, units, source),

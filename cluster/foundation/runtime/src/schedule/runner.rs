@@ -16,6 +16,7 @@ use super::{
     log::{self, JobPanic},
     metrics,
 };
+use crate::fairness::RequestFlow;
 use crate::telemetry::panic_text;
 
 /// The latest first run after the start.
@@ -156,7 +157,8 @@ impl JobRunner {
 
     /// Runs the job once. A run that panics or takes too long fails.
     async fn run_once(&self, cx: &JobContext) -> Result<JobReport, BoxError> {
-        let run = AssertUnwindSafe(self.job.run_once(cx)).catch_unwind();
+        let run =
+            AssertUnwindSafe(RequestFlow::BACKGROUND.scope(self.job.run_once(cx))).catch_unwind();
         match timeout(self.every.run_max, run).await {
             Ok(Ok(result)) => result,
             Ok(Err(panic)) => Err(Box::new(JobPanic(panic_text(&*panic).to_owned()))),

@@ -6,9 +6,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::BackgroundTasks;
+use crate::fairness::JoinedFlows;
 
 /// Background tasks, of which one runs for each key. All callers get its result. It runs to its end
-/// even if all of them give up.
+/// even if all of them give up. In a fair queue, it takes the first turn of any of them.
 pub struct DeduplicatedTasks<K, T, F = ()> {
     name: &'static str,
     tasks: BackgroundTasks,
@@ -23,6 +24,7 @@ pub struct SharedTask<T, F = ()> {
     /// The value that callers follow until the task ends, if they need more than its result.
     pub followed: F,
     result: watch::Receiver<Option<T>>,
+    flows: Arc<JoinedFlows>,
 }
 
 impl<T: Clone, F> SharedTask<T, F> {
@@ -52,10 +54,12 @@ where
     ) -> SharedTask<T, F> {
         let mut running = self.running.lock();
         if let Some(task) = running.get(&key) {
+            task.flows.join();
             return task.clone();
         }
         let ((followed, work), (sender, result)) = (begin(), watch::channel(None));
-        let task = SharedTask { followed, result };
+        let task = SharedTask { followed, result, flows: JoinedFlows::new() };
+        let work = Arc::clone(&task.flows).share(Box::pin(work));
         running.insert(key.clone(), task.clone());
         drop(running);
         let (stop, entry) =

@@ -23,7 +23,7 @@ use tracing::{Instrument, Span, info_span};
 use crate::telemetry::panic_text;
 pub use deduplicated::{DeduplicatedTasks, SharedTask};
 pub use shared_calls::{BatchCaller, MakeCall, SharedCalls};
-pub use spawn::{BlockingTask, spawn, spawn_blocking};
+pub use spawn::{BlockingTask, spawn, spawn_admitted, spawn_blocking};
 
 /// The tasks of a process; clones share them.
 #[derive(Clone, Default)]

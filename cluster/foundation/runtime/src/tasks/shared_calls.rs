@@ -5,7 +5,7 @@
 //! *batch*, which shares the next one. A read that is alone makes its own call, and nobody takes
 //! its result.
 
-use std::{collections::HashMap, hash::Hash, mem, time::Duration};
+use std::{collections::HashMap, hash::Hash, mem, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -13,6 +13,8 @@ use tokio::{
     sync::{oneshot, watch},
     time::timeout,
 };
+
+use crate::fairness::JoinedFlows;
 
 /// How long the first read of a batch waits for the end of an earlier call. A slow call delays no
 /// other read for longer.
@@ -48,6 +50,8 @@ struct EqualCalls<T, E> {
     open: Option<watch::Sender<BatchResult<T, E>>>,
     /// Dropped to tell the first read of that batch that an earlier call has ended.
     due: Option<oneshot::Sender<()>>,
+    /// The flows that wait for the task, or else for the open batch.
+    flows: Option<Arc<JoinedFlows>>,
 }
 
 /// The part that a read takes.
@@ -55,7 +59,7 @@ enum BatchRole<T, E> {
     /// No equal call is in progress.
     Alone,
     /// It calls for a new batch, once that is due.
-    Caller(oneshot::Receiver<()>),
+    Caller(oneshot::Receiver<()>, Arc<JoinedFlows>),
     /// It waits for the result of a batch. The flag says whether it has to start the task.
     Member(watch::Receiver<BatchResult<T, E>>, bool),
 }
@@ -87,12 +91,13 @@ impl<K: Clone + Eq + Hash, T: Clone, E> SharedCalls<K, T, E> {
                 let _counted = CountedCaller { shared: self, key, is_gathering: false };
                 call(0).await
             }
-            BatchRole::Caller(due) => {
+            BatchRole::Caller(due, flows) => {
                 let mut counted = CountedCaller { shared: self, key, is_gathering: true };
                 timeout(GATHERED_FOR, due).await.ok();
                 let batch = counted.close();
                 let members = batch.as_ref().map_or(0, watch::Sender::receiver_count);
-                let result = call(u32::try_from(members).unwrap_or(u32::MAX)).await;
+                let calling = call(u32::try_from(members).unwrap_or(u32::MAX));
+                let result = flows.merged().scope(calling).await;
                 if let Some(batch) = batch.filter(|_| members > 0) {
                     batch.send_replace(self.duplicate(&result));
                 }
@@ -114,17 +119,17 @@ impl<K: Clone + Eq + Hash, T: Clone, E> SharedCalls<K, T, E> {
     }
 
     /// Does the work of a [`BatchCaller::Task`]: calls for one batch after the other, until none waits.
-    pub async fn call_for_batches<F: Future<Output = Result<T, E>>>(
+    pub async fn call_for_batches<F: Future<Output = Result<T, E>> + Send>(
         &self,
         key: &K,
         call: impl Fn() -> F,
     ) {
         let close_or_end = |calls: &mut EqualCalls<T, E>| {
             calls.has_task = calls.open.is_some();
-            calls.open.take()
+            calls.open.take().zip(calls.flows.clone())
         };
-        while let Some(batch) = self.update(key, close_or_end) {
-            let result = call().await;
+        while let Some((batch, flows)) = self.update(key, close_or_end) {
+            let result = flows.share(Box::pin(call())).await;
             // An error is never outdated, and another attempt would double the next batch's wait.
             if result.is_err()
                 && let Some(next) = self.update(key, |calls| calls.open.take())
@@ -137,12 +142,17 @@ impl<K: Clone + Eq + Hash, T: Clone, E> SharedCalls<K, T, E> {
 
     fn join(&self, key: &K, caller: BatchCaller<'_>) -> BatchRole<T, E> {
         let mut running = self.running.lock();
-        let idle = EqualCalls { callers: 0, has_task: false, open: None, due: None };
+        let idle = EqualCalls { callers: 0, has_task: false, open: None, due: None, flows: None };
         let calls = running.entry(key.clone()).or_insert(idle);
         if calls.callers == 0 && !calls.has_task {
             calls.callers = 1;
             return BatchRole::Alone;
         }
+        if calls.open.is_none() && !calls.has_task {
+            calls.flows = None;
+        }
+        let flows = calls.flows.get_or_insert_with(JoinedFlows::new);
+        flows.join();
         if let Some(batch) = &calls.open {
             return BatchRole::Member(batch.subscribe(), false);
         }
@@ -153,7 +163,7 @@ impl<K: Clone + Eq + Hash, T: Clone, E> SharedCalls<K, T, E> {
         let (sender, due) = oneshot::channel();
         calls.due = Some(sender);
         calls.callers += 1;
-        BatchRole::Caller(due)
+        BatchRole::Caller(due, Arc::clone(flows))
     }
 
     /// Changes the calls for a key, and forgets the key if none is left.

@@ -8,16 +8,47 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::FutureExt as _;
-use tokio::task::{JoinError, JoinHandle};
+use futures::{FutureExt as _, future::BoxFuture};
+use tokio::{
+    sync::oneshot,
+    task::{JoinError, JoinHandle},
+};
 
-use crate::fairness::RequestFlow;
+use crate::fairness::{JoinedFlows, RequestFlow};
 
 type AnyOutput = Box<dyn Any + Send>;
 
 /// Runs a future as a task of the current flow, which continues if its handle is dropped.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(RequestFlow::current().scope(future.boxed()))
+    spawn_boxed(future.boxed())
+}
+
+fn spawn_boxed<T: Send + 'static>(mut future: BoxFuture<'static, T>) -> JoinHandle<T> {
+    if let Some(joined) = JoinedFlows::current() {
+        future = joined.share(future);
+    }
+    tokio::spawn(RequestFlow::current().scope(future))
+}
+
+/// Waits for `admission` and then does `work`, both in a task, so that a caller that is not polled
+/// holds no permit. If the caller is dropped, the wait ends, but work that has begun continues.
+pub fn spawn_admitted<P: Send, W: Future<Output: Send + 'static> + Send>(
+    admission: impl Future<Output = P> + Send + 'static,
+    work: impl FnOnce(P) -> W + Send + 'static,
+) -> impl Future<Output = Result<W::Output, JoinError>> + Send {
+    let (caller, dropped) = oneshot::channel::<()>();
+    let task = spawn(async move {
+        let admitted = tokio::select! {
+            biased;
+            admitted = admission => admitted,
+            _ = dropped => return None,
+        };
+        Some(work(admitted).await)
+    });
+    task.map(move |ended| {
+        drop(caller);
+        Ok(ended?.unwrap_or_else(|| unreachable!("the caller was not dropped")))
+    })
 }
 
 /// Runs a function on a thread for blocking work. It starts at once, and cannot be cancelled.

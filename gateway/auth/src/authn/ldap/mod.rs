@@ -19,10 +19,11 @@ use arc_swap::ArcSwap;
 use zot_config::{ConfigError, ConfigProblem, KeyPath, Secret, http::auth::LdapConfig as Settings};
 use zot_contract::BoxError;
 use zot_macros::boxed;
+use zot_runtime::fairness::{FairLimits, FairSemaphore};
 use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chain, tls::TlsError};
 
 use self::{connector::LdapConnector, directory::LdapDirectory, query::LdapUserQuery};
-use super::{check_limit::PasswordCheckLimit, foreign_logins::is_docker_hub_token};
+use super::foreign_logins::is_docker_hub_token;
 use crate::identity::{
     AuthenticatedUser, CanonicalNameLookup, CredentialKind, CredentialVerdict, GroupLookup,
     PasswordSource,
@@ -46,7 +47,7 @@ pub struct LdapUsers {
     directory: ArcSwap<LdapDirectory>,
     /// How often `directory` was exchanged; counted after it was.
     version: AtomicU64,
-    turns: PasswordCheckLimit,
+    turns: FairSemaphore,
 }
 
 /// A directory cannot be used as configured.
@@ -122,7 +123,7 @@ impl LdapUsers {
             query,
             tasks: tasks.clone(),
             version: AtomicU64::new(0),
-            turns: PasswordCheckLimit::new(LOGINS_MAX, WAITING_MAX),
+            turns: FairSemaphore::new("ldap", FairLimits::new(LOGINS_MAX).queuing(WAITING_MAX)),
         });
         if !files.is_empty() {
             let watched = Arc::clone(&ldap);
@@ -148,7 +149,7 @@ impl LdapUsers {
     }
 
     async fn login(&self, user: &str, password: &Secret) -> CredentialVerdict {
-        let _turn = match self.turns.take().await {
+        let _turn = match self.turns.acquire().await {
             Ok(turn) => turn,
             Err(busy) => return CredentialVerdict::Unavailable { what: WHAT, source: busy.into() },
         };
@@ -166,7 +167,7 @@ impl LdapUsers {
     }
 
     async fn find_name(&self, user: &str) -> Result<Option<String>, BoxError> {
-        let _turn = self.turns.take().await?;
+        let _turn = self.turns.acquire().await?;
         Ok(self.directory.load_full().find(user).await?.map(|found| found.name))
     }
 }
@@ -213,7 +214,7 @@ impl CanonicalNameLookup for LdapUsers {
 #[boxed]
 impl GroupLookup for LdapUsers {
     async fn groups_of(&self, name: &str) -> Result<Vec<String>, BoxError> {
-        let _turn = self.turns.take().await?;
+        let _turn = self.turns.acquire().await?;
         Ok(self.directory.load_full().groups(name).await?)
     }
 }

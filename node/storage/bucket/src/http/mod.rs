@@ -6,10 +6,10 @@ mod progress;
 mod route;
 mod tls;
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use http::{
-    HeaderValue, Method, Request, Response,
+    HeaderValue, Method, Request, Response, StatusCode,
     header::{CONTENT_LENGTH, PROXY_AUTHORIZATION},
 };
 use http_body::Body as _;
@@ -17,6 +17,15 @@ use hyper_rustls::HttpsConnector;
 use hyper_util::{
     client::legacy::{Client, Error, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
+};
+use tokio::{
+    task::JoinError,
+    time::{Instant, timeout},
+};
+use tokio_util::task::AbortOnDropHandle;
+use zot_runtime::{
+    fairness::{AdaptiveLimit, LimitRange, LoadSignal},
+    tasks::spawn,
 };
 
 use crate::BoxedBody;
@@ -38,11 +47,16 @@ const IDLE_CONNECTIONS_MAX: usize = 64;
 /// one it has, the next one, and one that the connection has read ahead.
 const BUFFER_BYTES_MAX: usize = 128 << 10;
 
+/// The requests that may wait for the beginning of their response.
+const REQUESTS: LimitRange =
+    LimitRange { calls_min: 32, calls_first: 256, calls_max: 2048, calls_reserved: 16 };
+
 /// An HTTP client. Clones share its connections.
 #[derive(Debug, Clone)]
 pub struct ServiceHttpClient {
     client: Client<HttpsConnector<Connector>, SentBody>,
     proxies: EnvironmentProxies,
+    limit: Arc<AdaptiveLimit>,
 }
 
 /// A request got no response.
@@ -54,6 +68,12 @@ pub enum HttpFailure {
     /// The connection could not be made, or broke.
     #[error(transparent)]
     Broken(#[from] Error),
+    /// The request was not sent.
+    #[error("too many requests are waiting for the bucket")]
+    Crowded,
+    /// The process is stopping.
+    #[error("the request was interrupted")]
+    Interrupted(#[from] JoinError),
 }
 
 impl ServiceHttpClient {
@@ -78,15 +98,42 @@ impl ServiceHttpClient {
             .pool_idle_timeout(IDLE)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX);
         builder.http1_max_buf_size(BUFFER_BYTES_MAX);
-        Ok(Self { client: builder.build(connector), proxies })
+        let limit = Arc::new(AdaptiveLimit::new("bucket", REQUESTS));
+        Ok(Self { client: builder.build(connector), proxies, limit })
     }
 
-    /// Sends a request. It fails after the time `stall` without a byte sent or received, and so
-    /// does the body of the response.
+    /// Sends a request in its turn. It fails after the time `stall` without a byte sent or
+    /// received, and so does the body of the response.
     ///
     /// # Errors
     /// There is no response.
     pub async fn send(
+        &self,
+        request: Request<BoxedBody>,
+        stall: Duration,
+    ) -> Result<Response<ReceivedBody>, HttpFailure> {
+        let client = self.clone();
+        // A task, so that a caller that is not polled holds no permit.
+        let sending = spawn(async move {
+            let Ok(Ok(_permit)) = timeout(stall, client.limit.semaphore().acquire()).await else {
+                return Err(HttpFailure::Crowded);
+            };
+            let begun = Instant::now();
+            let response = client.send_now(request, stall).await;
+            match response.as_ref().map(Response::status) {
+                Ok(StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE)
+                | Err(HttpFailure::Stalled(_)) => {
+                    client.limit.record(begun, LoadSignal::Overloaded)
+                }
+                Ok(_) => client.limit.record(begun, LoadSignal::Timely),
+                Err(_) => {}
+            }
+            response
+        });
+        AbortOnDropHandle::new(sending).await?
+    }
+
+    async fn send_now(
         &self,
         mut request: Request<BoxedBody>,
         stall: Duration,

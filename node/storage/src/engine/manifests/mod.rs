@@ -23,7 +23,7 @@ use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_ports::metadata::ConflictRetries;
 
-use super::{Engine, uploads::detached};
+use super::Engine;
 use crate::tables::{
     TagTable,
     rows::{ManifestRow, TagRow},
@@ -100,7 +100,8 @@ impl Manifests for Engine {
         let history = self.tag_history();
         let (cx, repository) = (cx.clone(), repository.clone());
         let (tag, digest) = (tag.clone(), *digest);
-        detached(async move { history.restore_from_history(&cx, &repository, tag, &digest).await })
+        self.change_limit
+            .run(async move { history.restore_from_history(&cx, &repository, tag, &digest).await })
             .await
     }
 
@@ -116,7 +117,9 @@ impl Manifests for Engine {
         self.untagged_copies().release_deleted_copy(repository, reference).await.ok();
         let writer = self.manifest_writer();
         let (cx, repository, reference) = (cx.clone(), repository.clone(), reference.clone());
-        detached(async move { writer.delete(&cx, &repository, &reference, collisions).await }).await
+        self.change_limit
+            .run(async move { writer.delete(&cx, &repository, &reference, collisions).await })
+            .await
     }
 }
 

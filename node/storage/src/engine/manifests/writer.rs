@@ -17,7 +17,7 @@ use zot_ports::{
 use crate::{
     changes::{ChangeOrigin, TagPlanner},
     content::{ContentStore, removed_by_cleanup},
-    engine::{blob_writer::BlobWriter, referenced::ReferenceCheck, uploads::detached},
+    engine::{blob_writer::BlobWriter, change_limit::ChangeLimit, referenced::ReferenceCheck},
     events::EventOutbox,
     image_layouts::ImageLayouts,
     immutable_tags::ImmutableTags,
@@ -43,6 +43,7 @@ pub struct ManifestWriter {
     pub(crate) replication: Arc<ReplicationLog>,
     pub(crate) immutable_tags: Arc<ImmutableTags>,
     pub(crate) operations: OperationRecords,
+    pub(crate) change_limit: ChangeLimit,
     pub(crate) blob_writer: BlobWriter,
     pub(crate) reference_check: ReferenceCheck,
     pub(crate) repository_limit: Option<RepositoryLimit>,
@@ -81,10 +82,12 @@ impl ManifestWriter {
         push: ManifestPush,
     ) -> Result<PushedManifest> {
         let (cx, repository) = (cx.clone(), repository.clone());
-        detached(async move {
-            self.push_manifest(&cx, &repository, push, cx.subject.name().to_owned()).await
-        })
-        .await
+        let limit = self.change_limit.clone();
+        limit
+            .run(async move {
+                self.push_manifest(&cx, &repository, push, cx.subject.name().to_owned()).await
+            })
+            .await
     }
 
     /// Repeats a push until it is committed. `row` comes from [`Self::store_manifest`].

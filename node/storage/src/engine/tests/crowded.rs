@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio::time::timeout;
 use zot_local::blobs::FilesystemBlobs;
+use zot_runtime::fairness::RequestFlow;
 
 use super::*;
 use crate::engine::OpenUploads;
@@ -31,6 +32,17 @@ async fn flood(engine: &Engine, bytes: &[u8]) {
             engine.append_upload(&cx, &name, upload, chunk(0, bytes)).await.unwrap();
         }
     }
+}
+
+#[tokio::test]
+async fn a_flood_of_uploads_ends_no_empty_upload_of_another_tenant() {
+    let engine = engine(MemorySessions::default());
+    let (cx, name) = (CallContext::internal(), "a".parse::<RepositoryName>().unwrap());
+    let quiet = RequestFlow::of_address([192, 0, 2, 1].into());
+    let upload =
+        quiet.scope(engine.open_upload(&cx, &name, DigestAlgorithm::Sha256)).await.unwrap();
+    flood(&engine, &[]).await;
+    assert_eq!(engine.upload_status(&cx, &name, upload).await.unwrap().offset, 0);
 }
 
 #[tokio::test]

@@ -15,7 +15,10 @@ use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
 use zot_contract::{CallContext, CallSubject, UploadId};
 use zot_metrics::GaugeGuard;
 use zot_oci::RepositoryName;
-use zot_runtime::telemetry::chain;
+use zot_runtime::{
+    fairness::{FlowKey, RequestFlow},
+    telemetry::chain,
+};
 
 use super::{
     content::UploadContent,
@@ -74,6 +77,7 @@ pub(crate) struct OpenUpload {
     pub(crate) id: UploadId,
     pub(super) repository: RepositoryName,
     pub(super) subject: CallSubject,
+    tenant: FlowKey,
     /// The number of acknowledged bytes.
     acknowledged: AtomicU64,
     session: Mutex<KnownSession>,
@@ -115,6 +119,7 @@ impl OpenUpload {
             id,
             repository: repository.clone(),
             subject,
+            tenant: RequestFlow::current().tenant,
             acknowledged: AtomicU64::new(content.offset()),
             session: Mutex::new(KnownSession { revision, replaced: None, attempted: None }),
             touched: Mutex::new(Instant::now()),
@@ -248,8 +253,9 @@ impl OpenUploads {
     }
 }
 
-/// Removes some uploads that no request is using: those without bytes first, and of each kind those
-/// that have been idle longest. Returns those with sessions; nothing if all must stay.
+/// Removes some uploads that no request is using: first those of tenants that have many, then those
+/// without bytes, then those that have been idle longest. Returns those with sessions; nothing if
+/// all must stay.
 fn make_room(
     open: &mut HashMap<UploadId, Arc<OpenUpload>>,
     open_max: usize,
@@ -263,8 +269,13 @@ fn make_room(
     if leaving.is_empty() {
         return None;
     }
-    leaving.sort_unstable_by_key(|(kind, touched, _)| (*kind, *touched));
-    leaving.truncate(open_max.div_ceil(LEAVING_SHARE));
+    let (leaving_max, mut counts) = (open_max.div_ceil(LEAVING_SHARE), HashMap::new());
+    open.values().for_each(|upload| *counts.entry(upload.tenant).or_insert(0) += 1);
+    leaving.sort_by_cached_key(|(kind, touched, id)| {
+        let count = open.get(id).and_then(|upload| counts.get(&upload.tenant));
+        (count <= Some(&leaving_max), *kind, *touched)
+    });
+    leaving.truncate(leaving_max);
     let empty = leaving.iter().filter(|(kind, ..)| *kind == UploadEvictionReason::Empty).count();
     let saved = leaving.len() - empty;
     tracing::warn!(

@@ -1,5 +1,6 @@
 //! One host of a registry. After a failure it gets no requests for a while.
 
+mod admission;
 pub(crate) mod backoff;
 pub(crate) mod budget;
 mod head_support;
@@ -15,7 +16,7 @@ use reqwest::Response;
 use tokio::time::timeout_at;
 use url::Url;
 use zot_config::extensions::SyncRegistry;
-use zot_runtime::telemetry::chain;
+use zot_runtime::{fairness::FairSemaphore, telemetry::chain};
 use zot_traces::RequestSpan;
 
 pub use self::budget::RequestAllowance;
@@ -57,6 +58,7 @@ pub(crate) struct RegistryHost {
     heads: HeadSupport,
     budget: HostRequestBudget,
     rate_limiter: Option<HostRateLimiter>,
+    requests: FairSemaphore,
     traffic: Arc<UpstreamTraffic>,
     /// Its name in metrics.
     label: String,
@@ -82,6 +84,7 @@ impl RegistryHost {
             heads: HeadSupport::default(),
             budget: HostRequestBudget::default(),
             rate_limiter: config.requests_per_second.and_then(HostRateLimiter::new),
+            requests: admission::request_limit(),
             traffic: UpstreamTraffic::for_entry(config),
             label: config.wildcard().map_or_else(|| host_and_port(url), str::to_owned),
             url: url.clone(),
@@ -123,9 +126,10 @@ impl RegistryHost {
         if request.kind == RequestKind::Digest && self.heads.are_refused() {
             return Err(PeerError::Absent);
         }
-        if let Some(left) = self.backoff.left(request) {
-            return Err(PeerError::after(left, format!("{} failed a moment ago", self.name())));
-        }
+        self.expect_unpaused(request)?;
+        let _turn = self.admit(request).await?;
+        // The host may have asked for a pause meanwhile.
+        self.expect_unpaused(request)?;
         let admitted;
         let request =
             match self.rate_limiter.as_ref().filter(|_| request.cache_chain.is_for_copies()) {
@@ -168,6 +172,11 @@ impl RegistryHost {
                 Ok(response)
             }
         }
+    }
+
+    fn expect_unpaused(&self, request: &RegistryRequest<'_>) -> Result<(), PeerError> {
+        let Some(left) = self.backoff.left(request) else { return Ok(()) };
+        Err(PeerError::after(left, format!("{} failed a moment ago", self.name())))
     }
 
     /// Counts a request by its response, if it got one.
@@ -305,11 +314,6 @@ impl RegistryHost {
         &self,
         request: &RegistryRequest<'_>,
     ) -> Result<Response, HostFailure> {
-        if let Some(rate_limiter) =
-            self.rate_limiter.as_ref().filter(|_| !request.cache_chain.is_for_copies())
-        {
-            rate_limiter.admit_client().await;
-        }
         let mut url = request.url(&self.url, self.mirrored.as_deref())?;
         for _ in 0..=REDIRECTIONS_MAX {
             let response = self.log_in_and_send(request, &url).await?;

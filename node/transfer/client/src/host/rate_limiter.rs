@@ -8,6 +8,7 @@ use governor::{
     clock::{Clock as _, DefaultClock},
 };
 use tokio::{sync::watch, time::sleep};
+use zot_runtime::fairness::{FairLimits, FairSemaphore, QueueFull};
 
 /// Spreads requests over time.
 #[derive(Debug)]
@@ -16,6 +17,8 @@ pub(super) struct HostRateLimiter {
     clock: DefaultClock,
     /// How many clients wait.
     clients: watch::Sender<usize>,
+    /// Chooses the client that gets the next request.
+    turn: FairSemaphore,
 }
 
 impl HostRateLimiter {
@@ -23,13 +26,16 @@ impl HostRateLimiter {
     pub(super) fn new(per_second: f64) -> Option<Self> {
         let clock = DefaultClock::default();
         let limiter = RateLimiter::direct_with_clock(quota(per_second)?, clock.clone());
-        Some(Self { limiter, clock, clients: watch::Sender::new(0) })
+        let turn = FairSemaphore::new("upstream_requests", FairLimits::new(1));
+        Some(Self { limiter, clock, turn, clients: watch::Sender::new(0) })
     }
 
     /// Waits until a request may be sent for a client.
-    pub(super) async fn admit_client(&self) {
+    pub(super) async fn admit_client(&self) -> Result<(), QueueFull> {
         let _waiting = WaitingClient::new(&self.clients);
+        let _turn = self.turn.acquire().await?;
         self.limiter.until_ready().await;
+        Ok(())
     }
 
     /// Waits until a request may be sent for which no client waits.
@@ -92,7 +98,7 @@ mod tests {
         tokio::select! {
             biased;
             () = &mut copy => panic!("the copy went first"),
-            () = &mut client => {}
+            admitted = &mut client => admitted.unwrap(),
         }
         drop(client);
         copy.await;

@@ -71,6 +71,7 @@ impl RemoteRepository {
         deadlines: RequestDeadlines,
     ) -> Result<Option<Response>, PeerError> {
         let request = self.request(kind, path.to_owned(), deadlines);
+        let _turn = host.admit(&request).await?;
         let sent = timeout_at(deadlines.until, host.follow(&request)).await;
         let sent = sent.map_err(|_| PeerError::failed("an access check timed out"))?;
         host.count(sent.as_ref().ok());

@@ -8,13 +8,11 @@ mod repository;
 use std::{path::Path, sync::Arc, time::Duration};
 
 use reqwest::Response;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 use url::Url;
 use zot_config::extensions::SyncRegistry;
 use zot_oci::RepositoryName;
+use zot_runtime::fairness::{FairLimits, FairSemaphore};
 
 pub use self::repository::RemoteRepository;
 pub(crate) use self::repository::{BlobSender, MANIFEST_BYTES_MAX, SCHEMA_1, read_manifest};
@@ -64,10 +62,16 @@ pub struct RegistryClient {
     pub(crate) resumptions_max: u32,
     /// The longest wait for the start of a blob.
     blob_timeout: Duration,
-    downloads: Semaphore,
+    downloads: FairSemaphore,
     /// Turns for downloads that go to a single client each, which may be slow.
-    pub(crate) passing: Semaphore,
+    pub(crate) passing: FairSemaphore,
     completed_referrers: CompletedReferrers,
+}
+
+/// While several tenants download, an eighth of the limit is kept for the small ones.
+fn download_limit(downloads: usize) -> FairSemaphore {
+    let limits = FairLimits::new(downloads).reserving(downloads / 8).lending_reserve();
+    FairSemaphore::new("upstream_downloads", limits)
 }
 
 impl RegistryClient {
@@ -105,7 +109,7 @@ impl RegistryClient {
             hosts.push(RegistryHost::new(config, &api_url(url), mirrored, credentials)?);
         }
         let downloads = usize::try_from(config.concurrent_requests.unwrap_or(DOWNLOADS_MAX))
-            .unwrap_or(Semaphore::MAX_PERMITS);
+            .unwrap_or(usize::MAX);
         Ok(Self {
             name: registry,
             hosts,
@@ -115,8 +119,8 @@ impl RegistryClient {
             wildcard: config.wildcard().map(str::to_owned),
             resumptions_max: config.max_retries.unwrap_or(RESUMPTIONS_MAX),
             blob_timeout: config.response_header_timeout,
-            downloads: Semaphore::new(downloads.min(Semaphore::MAX_PERMITS)),
-            passing: Semaphore::new(PASSING_MAX),
+            downloads: download_limit(downloads),
+            passing: download_limit(PASSING_MAX),
             completed_referrers: CompletedReferrers::default(),
         })
     }

@@ -9,13 +9,13 @@ use http::{
     header::{CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, LAST_MODIFIED},
 };
 use reqwest::Response;
-use tokio::{sync::SemaphorePermit, time::timeout_at};
+use tokio::time::timeout_at;
 use zot_contract::{ManifestInfo, StoredManifest, UpstreamLogin};
 use zot_oci::{
     Digest, DigestAlgorithm, DigestHasher, ManifestKind, ManifestReference, MediaType,
     RepositoryName, Tag, media_types::OCTET_STREAM,
 };
-use zot_runtime::progress::MinimumPace;
+use zot_runtime::{fairness::FairPermit, progress::MinimumPace};
 use zot_timing::unix_ms;
 
 use super::RegistryClient;
@@ -56,7 +56,7 @@ pub(crate) struct RemoteBlobStream<'a> {
     pub(crate) bytes: BoxStream<'static, Result<Bytes, PeerError>>,
     pub(crate) sender: BlobSender<'a>,
     /// Counts towards `reqConcurrent` until it is dropped or given up.
-    turn: Option<SemaphorePermit<'a>>,
+    turn: Option<FairPermit>,
 }
 
 /// The host that sends a blob.

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::{join, join_all};
 use tokio::{
     sync::{Semaphore, watch},
     time::advance,
 };
 use zot_contract::{Manifests as _, StoredManifest};
+use zot_runtime::fairness::RequestFlow;
 
 use super::*;
 
@@ -64,4 +65,31 @@ async fn the_first_pull_waits_for_a_slow_manifest_or_token() {
 async fn the_first_pull_fails_before_containerd_gives_up() {
     let pulled = pull("/manifests/", 26, 0).await;
     assert!(matches!(pulled, Err(RegistryError::Unavailable { .. })), "{pulled:?}");
+}
+
+#[tokio::test]
+async fn a_crawler_leaves_upstream_requests_for_other_tenants() {
+    let (image, (hold, held)) = (Image::new(b"a layer"), watch::channel(()));
+    let arrived = Arc::new(Semaphore::new(0));
+    let arriving = Arc::clone(&arrived);
+    let there = Scripted::start(move |asked| {
+        if !asked.path.contains("/absent") {
+            return image.answer(asked);
+        }
+        arriving.add_permits(1);
+        Answer::new(404).held_by(held.clone())
+    })
+    .await;
+    let (here, cx, app) = (Here::before(&there.section()), cx(), app());
+    let get = async |tag: String| here.through.get_manifest(&cx, &app, &tag.parse().unwrap()).await;
+    let crawler = RequestFlow::of_address([192, 0, 2, 1].into());
+    let crawling = crawler.scope(join_all((0..100).map(|number| get(format!("absent{number}")))));
+    let pulling = async {
+        arrived.acquire_many(64).await.unwrap().forget();
+        get("v1".to_owned()).await.unwrap();
+        assert_eq!(arrived.available_permits(), 0, "the crawler's other requests wait");
+        drop(hold);
+    };
+    let (crawled, ()) = in_no_time(join(crawling, pulling)).await;
+    assert!(!crawled.iter().any(|it| matches!(it, Err(RegistryError::Unavailable { .. }))));
 }

@@ -1,0 +1,42 @@
+//! Shares the gRPC streams to a node. HTTP/2 would let further calls wait in the order of arrival,
+//! and pings and leases behind them.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use zot_contract::{BoxError, RegistryError, Result};
+use zot_runtime::fairness::{FairLimits, FairPermit, FairSemaphore, FlowClass, RequestFlow};
+
+use crate::transport::STREAMS_MAX;
+
+/// The streams for requests. The others stay free for exempt calls.
+const SHARED_STREAMS: usize = STREAMS_MAX as usize * 7 / 10;
+/// The part of them that only small tenants get.
+const RESERVED_STREAMS: usize = 128;
+/// The longest wait for a stream. containerd waits 30 s for a response.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// Limits the calls that wait for a node's response. Clones share the limit.
+#[derive(Clone)]
+pub(super) struct StreamLimit(FairSemaphore);
+
+impl StreamLimit {
+    pub(super) fn new(connections: usize) -> Self {
+        let limits = FairLimits::new(connections * SHARED_STREAMS).reserving(RESERVED_STREAMS);
+        Self(FairSemaphore::new("node_calls", limits))
+    }
+
+    /// Waits for a stream, unless the call is exempt. Its error causes no failover.
+    pub(super) async fn acquire(&self, deadline: Duration) -> Result<Option<FairPermit>> {
+        if RequestFlow::current().class == FlowClass::Exempt {
+            return Ok(None);
+        }
+        let source: BoxError = match timeout(deadline.min(WAIT_MAX), self.0.acquire()).await {
+            Ok(Ok(permit)) => return Ok(Some(permit)),
+            Ok(Err(full)) => full.into(),
+            Err(_) => "timed out in the queue for an overloaded node".into(),
+        };
+        Err(RegistryError::Unavailable { what: "capacity", retry_after: RETRY_AFTER, source })
+    }
+}
