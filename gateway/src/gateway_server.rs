@@ -24,6 +24,7 @@ use zot_projects::ProjectDirectory;
 use zot_redis::RedisConnection;
 use zot_rpc::NodeDialer;
 use zot_runtime::{
+    fairness::RequestFlow,
     file_watch::{FileWatch, RELOAD_POLL},
     tasks::{BackgroundTasks, spawn},
     telemetry::chain,
@@ -376,7 +377,7 @@ fn finder(
     });
     let (following, stop) = (Arc::clone(&search).follow(changes), process.tasks.stop());
     process.tasks.spawn("index-images", async move {
-        stop.run_until_cancelled(following).await;
+        stop.run_until_cancelled(RequestFlow::BACKGROUND.scope(following)).await;
     });
     SearchExtension { search, accounts }
 }

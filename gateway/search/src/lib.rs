@@ -42,8 +42,10 @@ use parking_lot::RwLock;
 use tokio::{sync::watch, time::timeout};
 use zot_contract::{CallContext, Registry, RegistryError, UserName, UserRecord};
 use zot_oci::RepositoryName;
-use zot_runtime::fairness::{FairLimits, FairSemaphore};
-use zot_runtime::tasks::spawn_blocking;
+use zot_runtime::{
+    fairness::{FairLimits, FairSemaphore},
+    tasks::spawn_blocking,
+};
 use zot_trust::SignatureVerifier;
 
 use self::{

@@ -10,8 +10,7 @@ use zot_macros::boxed;
 use zot_metrics::Gauges;
 use zot_process::{ServerProcess, ServerProgram, process_report};
 use zot_rpc::notify_members;
-use zot_runtime::fairness::RequestFlow;
-use zot_runtime::tasks::DeduplicatedTasks;
+use zot_runtime::{fairness::RequestFlow, tasks::DeduplicatedTasks};
 
 use super::survey::{SURVEYED_WITHIN, survey_nodes};
 use crate::cluster_registry::ClusterRegistry;

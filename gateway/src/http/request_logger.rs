@@ -19,8 +19,10 @@ use zot_auth::Identity;
 use zot_config::http::TenantWeights;
 use zot_contract::{BoxError, CallSubject, RequestId, TraceParent};
 use zot_oci::RepositoryName;
-use zot_runtime::fairness::FlowClass;
-use zot_runtime::telemetry::{AccessLine, AccessLog, AuditLine, AuditLog, RequestLatency, chain};
+use zot_runtime::{
+    fairness::FlowClass,
+    telemetry::{AccessLine, AccessLog, AuditLine, AuditLog, RequestLatency, chain},
+};
 use zot_traces::RequestSpan;
 
 use super::{

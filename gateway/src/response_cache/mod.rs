@@ -17,8 +17,8 @@ use zot_contract::{
 };
 use zot_metrics::MeasuredCache;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
-use zot_runtime::fairness::RequestFlow;
 use zot_runtime::{
+    fairness::RequestFlow,
     tasks::{BackgroundTasks, BatchCaller, SharedCalls},
     telemetry::chain,
 };

@@ -8,8 +8,7 @@ use zot_admin::{
 };
 use zot_contract::BoxError;
 use zot_oci::RepositoryName;
-use zot_runtime::fairness::RequestFlow;
-use zot_runtime::schedule::ProcessRoles;
+use zot_runtime::{fairness::RequestFlow, schedule::ProcessRoles};
 
 use super::health::{self, PeerNotes};
 use crate::StorageNode;

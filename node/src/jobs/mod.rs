@@ -12,8 +12,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use zot_config::Config;
 use zot_maintenance::Sweeper;
-use zot_runtime::fairness::RequestFlow;
 use zot_runtime::{
+    fairness::RequestFlow,
     schedule::{
         BoxError, Job, JobContext, JobReport, JobScope, JobTiming, ProcessRoles, Scheduler,
     },
@@ -48,11 +48,15 @@ pub(crate) fn start(
     for store in node.stores() {
         let (layouts, stop) = (store.engine.layouts.clone(), tasks.stop());
         tasks.spawn("project-image-layouts", async move {
-            stop.run_until_cancelled(layouts.keep_projecting()).await;
+            stop.run_until_cancelled(RequestFlow::BACKGROUND.scope(layouts.keep_projecting()))
+                .await;
         });
         let (engine, stop) = (store.engine.clone(), tasks.stop());
         tasks.spawn("save-pull-statistics", async move {
-            stop.run_until_cancelled(engine.pulls.keep_saving_pulls()).await;
+            stop.run_until_cancelled(
+                RequestFlow::BACKGROUND.scope(engine.pulls.keep_saving_pulls()),
+            )
+            .await;
         });
         let (record, stop) = (store.engine.in_use_record(), tasks.stop());
         tasks.spawn("sync-content", async move {

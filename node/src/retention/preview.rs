@@ -11,8 +11,10 @@ use zot_macros::boxed;
 use zot_maintenance::{Retention, RetentionRules as _};
 use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
-use zot_runtime::fairness::{FairLimits, FairSemaphore};
-use zot_runtime::schedule::JobJournal;
+use zot_runtime::{
+    fairness::{FairLimits, FairSemaphore},
+    schedule::JobJournal,
+};
 
 use super::{GarbageSettings, held_until};
 use crate::gates::route_of;

@@ -10,7 +10,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::{Instant, sleep, sleep_until};
 use zot_contract::{CallContext, DESCRIBED_MAX, DescribedImage, Images as _, RegistryChanges};
 use zot_oci::{Digest, Manifest, ManifestKind, RepositoryName, Tag};
-use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
+use zot_runtime::{fairness::RequestFlow, tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::Engine;
 use zot_timing::unix_ms;
 
@@ -55,7 +55,8 @@ pub(crate) fn start(node: &Arc<StorageNode>, tasks: &BackgroundTasks) {
     let Some(scans) = node.scans() else { return };
     let (node, scans, stop) = (Arc::clone(node), Arc::clone(scans), tasks.stop());
     tasks.spawn(NAME, async move {
-        stop.run_until_cancelled(async { ScanRounds::new(&node, &scans).await.run().await }).await;
+        let scanning = async { ScanRounds::new(&node, &scans).await.run().await };
+        stop.run_until_cancelled(RequestFlow::BACKGROUND.scope(scanning)).await;
     });
 }
 

@@ -7,8 +7,7 @@ use zot_config::Config;
 use zot_contract::{BoxError, CallContext};
 use zot_macros::boxed;
 use zot_projects::{ProjectDirectory, StoredProjects, stored_projects, wait_for_projects};
-use zot_runtime::fairness::RequestFlow;
-use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
+use zot_runtime::{fairness::RequestFlow, tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::{Engine, Error, ProjectWriteCheck, format::FORMAT};
 
 use super::{MarkerStore, OpenedStore, StoreUser};

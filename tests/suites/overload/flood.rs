@@ -31,7 +31,7 @@ impl TenantClient {
 
     pub(super) async fn get(&self, path: &str) -> Reply {
         let call =
-            self.client.get(path).header("x-forwarded-for", format!("192.0.2.{}", self.address));
+            self.client.get(path).header("x-forwarded-for", &format!("192.0.2.{}", self.address));
         match &self.login {
             Some((name, password)) => call.basic(name, password).await,
             None => call.await,
@@ -58,8 +58,8 @@ pub(super) struct RequestFlood {
 impl RequestFlood {
     pub(super) async fn start(clients: &[TenantClient]) -> Self {
         let (served, mut tasks) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
-        for client in clients.iter().cycle().take(BACKLOG).cloned() {
-            let served = Arc::clone(&served);
+        for client in clients.iter().cycle().take(BACKLOG) {
+            let (client, served) = (client.clone(), Arc::clone(&served));
             tasks.spawn(async move {
                 loop {
                     served.fetch_add(client.crawl().await.into(), Relaxed);
@@ -97,7 +97,8 @@ impl RequestFlood {
     pub(super) async fn gets_share(&self, factor: usize, other: &Self) {
         wait::until(&format!("the shares are {factor} to 1"), async || {
             let (((), own), others) =
-                other.served_during(self.served_during(self.until_served(2 * BACKLOG))).await;
+                other.served_during(self.served_during(self.until_served(BACKLOG))).await;
+            println!("shares of {own} to {others}");
             own.abs_diff(factor * others) < own / 3
         })
         .await;

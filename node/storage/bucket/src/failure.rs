@@ -1,10 +1,10 @@
 //! Converts service errors to errors of the port.
 
-use std::time::Duration;
+use std::{error::Error as StdError, iter, time::Duration};
 
 use zot_ports::Error;
 
-use crate::BoxError;
+use crate::{BoxError, http::HttpFailure};
 
 /// When a client should try again after all attempts of a request failed.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -50,7 +50,12 @@ impl ServiceRefusal {
 /// temporary.
 pub fn no_response_error(act: String, source: impl Into<BoxError>, passes: bool) -> Error {
     let source = MissingResponse { act: act.clone(), source: source.into() };
-    if passes {
+    let is_crowded = iter::successors(source.source(), |cause| StdError::source(*cause))
+        .any(|cause| matches!(cause.downcast_ref(), Some(HttpFailure::Crowded)));
+    if is_crowded {
+        // A tenant's backlog is no reason to fail over.
+        Error::unavailable("capacity", RETRY_AFTER, source)
+    } else if passes {
         Error::out_of_reach("blob store", RETRY_AFTER, source)
     } else {
         Error::remote(act, source)

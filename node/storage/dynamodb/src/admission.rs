@@ -1,6 +1,6 @@
 //! Allows only as many concurrent calls as DynamoDB serves in time.
 //!
-//! Tenants take turns with their reads, and changes go before all reads. A push reads first and
+//! Tenants take turns, and each tenant's changes go before its reads. A push reads first and
 //! then changes rows. If both waited in one queue, all pushes of a crowd would be in progress all
 //! the time and end together, after their clients have given up.
 

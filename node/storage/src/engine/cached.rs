@@ -7,8 +7,7 @@ use zot_contract::{
     CachedPulls, CallContext, LeaseGrant, LeaseRenewal, LeaseRevocation, StoredManifest,
 };
 use zot_oci::{ManifestReference, RepositoryName};
-use zot_runtime::fairness::RequestFlow;
-use zot_runtime::{tasks::spawn, telemetry::chain};
+use zot_runtime::{fairness::RequestFlow, tasks::spawn, telemetry::chain};
 
 use super::Engine;
 use crate::{

@@ -13,8 +13,7 @@ use zot_ports::metadata::{
     CommitOutcome, ConflictRetries, MetadataStore, Row, RowCondition, RowKey, TableRow,
     Transaction, retry_conflicts,
 };
-use zot_runtime::fairness::RequestFlow;
-use zot_runtime::{tasks::spawn, telemetry::chain};
+use zot_runtime::{fairness::RequestFlow, tasks::spawn, telemetry::chain};
 use zot_timing::LeaseStopwatch;
 
 use super::{EXPIRED_AFTER, LEASE, MetadataCache};

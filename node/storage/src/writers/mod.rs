@@ -46,8 +46,7 @@ use tokio::{
 };
 use zot_macros::boxed;
 use zot_ports::writers::WriterConflict;
-use zot_runtime::fairness::RequestFlow;
-use zot_runtime::tasks::spawn;
+use zot_runtime::{fairness::RequestFlow, tasks::spawn};
 
 use crate::{Error, Result};
 use member::StoreWriter;

@@ -42,7 +42,7 @@ use zot_config::{
 use zot_contract::{BoxError, Registry};
 use zot_oci::RepositoryName;
 use zot_registry_client::{SiteClient, SiteDownloads, TargetClient};
-use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
+use zot_runtime::{fairness::RequestFlow, tasks::BackgroundTasks, telemetry::chain};
 use zot_storage::{Engine, OwnSite, SiteClock, WallClock};
 
 use self::{
@@ -286,6 +286,6 @@ fn spawn(
 ) {
     let stop = tasks.stop();
     tasks.spawn(name, async move {
-        stop.run_until_cancelled(work).await;
+        stop.run_until_cancelled(RequestFlow::BACKGROUND.scope(work)).await;
     });
 }

@@ -25,7 +25,7 @@ impl FlowKey {
         Self::of(b'p', name.as_bytes())
     }
 
-    /// Returns the key of a user or robot whose credentials have been verified.
+    /// Returns the key of a user or robot. It must be verified before it names a tenant.
     pub fn of_identity(name: &str) -> Self {
         Self::of(b'i', name.as_bytes())
     }
@@ -57,7 +57,7 @@ pub fn client_network(address: IpAddr) -> IpAddr {
 /// The kind of work. Earlier classes get more turns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FlowClass {
-    /// Health checks, leases and diagnosis. They go before all others, and are never rejected.
+    /// Goes before the other work of its tenant, and is never rejected.
     Exempt,
     /// Reads of manifests and blobs, and logins.
     Pull,
@@ -108,7 +108,7 @@ pub struct RequestFlow {
 }
 
 impl RequestFlow {
-    /// The flow of work that must not wait behind requests.
+    /// The flow of health checks, leases and diagnosis. It goes before all tenants.
     pub const EXEMPT: Self = Self::of_tenant(FlowKey(0)).with_class(FlowClass::Exempt);
     /// The flow of all work outside a [`Self::scope`], which serves no tenant in particular.
     pub const SHARED: Self = Self::of_tenant(FlowKey(1));

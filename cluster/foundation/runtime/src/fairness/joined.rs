@@ -18,7 +18,7 @@ tokio::task_local! {
 /// The flows that wait for one piece of work.
 #[derive(Debug)]
 pub(crate) struct JoinedFlows {
-    first: RequestFlow,
+    pub(crate) first: RequestFlow,
     others: Mutex<Vec<RequestFlow>>,
     changed: Notify,
 }

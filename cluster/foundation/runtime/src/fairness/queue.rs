@@ -26,8 +26,9 @@ impl QueueTicket {
         (self.flow.class, self.flow.member)
     }
 
-    fn cost(&self) -> u128 {
-        self.units.max(1) as u128 * u128::from(self.flow.class.cost()) * UNIT_COST
+    fn cost(&self, class: FlowClass) -> u128 {
+        let cost = self.units.max(1) as u128 * u128::from(class.cost()) * UNIT_COST;
+        cost / u128::from(self.flow.weight.max(1))
     }
 }
 
@@ -75,11 +76,25 @@ impl<T> WaiterQueue for FlowWaiters<T> {
 /// What separates the queues of one level.
 pub(super) trait QueueKey: Copy + Ord {
     fn of(ticket: &QueueTicket) -> Self;
+
+    /// Returns the class that counts on this level.
+    fn class(flow: RequestFlow) -> FlowClass {
+        flow.class
+    }
 }
 
 impl QueueKey for FlowKey {
     fn of(ticket: &QueueTicket) -> Self {
         ticket.flow.tenant
+    }
+
+    /// A tenant's exempt work overtakes only its own.
+    fn class(flow: RequestFlow) -> FlowClass {
+        if flow.tenant == RequestFlow::EXEMPT.tenant {
+            flow.class
+        } else {
+            flow.class.max(FlowClass::Pull)
+        }
     }
 }
 
@@ -136,9 +151,9 @@ impl<K: QueueKey, Q: WaiterQueue> TurnQueues<K, Q> {
 
     fn schedule(&mut self, key: K, mut queue: ScheduledQueue<Q>) {
         let Some(first) = queue.waiters.first() else { return };
-        queue.turn.due = match first.flow.class {
+        queue.turn.due = match K::class(first.flow) {
             FlowClass::Exempt => 0,
-            _ => queue.since + first.cost() / u128::from(first.flow.weight.max(1)),
+            class => queue.since + first.cost(class),
         };
         queue.turn.number = first.number;
         self.turns.insert(queue.turn, key);
@@ -181,7 +196,7 @@ impl<K: QueueKey, Q: WaiterQueue> WaiterQueue for TurnQueues<K, Q> {
         let key = K::of(ticket);
         let mut queue = self.unschedule(key)?;
         let value = queue.waiters.remove(ticket, is_served);
-        if is_served && ticket.flow.class != FlowClass::Exempt {
+        if is_served && K::class(ticket.flow) != FlowClass::Exempt {
             // A waiter that is served early, from a reserve, must not move the clock past others.
             if self.turns.keys().next().is_none_or(|next| queue.turn < *next) {
                 self.clock = self.clock.max(queue.turn.due);

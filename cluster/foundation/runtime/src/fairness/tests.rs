@@ -122,6 +122,12 @@ fn classes_and_members_take_turns_and_none_starves() {
 }
 
 #[test]
+fn a_tenants_exempt_work_overtakes_only_its_own() {
+    let urgent = NOISY.with_class(FlowClass::Exempt);
+    assert_eq!(order(&[NOISY, urgent, urgent, QUIET, RequestFlow::EXEMPT]), [4, 1, 3, 2, 0]);
+}
+
+#[test]
 fn a_quiet_tenant_gets_the_next_free_unit() {
     let (semaphore, mut permits) = exhausted(FairLimits::new(2));
     let _backlog = [NOISY; 50].map(|flow| waiter(&semaphore, flow));

@@ -50,8 +50,10 @@ struct EqualCalls<T, E> {
     open: Option<watch::Sender<BatchResult<T, E>>>,
     /// Dropped to tell the first read of that batch that an earlier call has ended.
     due: Option<oneshot::Sender<()>>,
-    /// The flows that wait for the task, or else for the open batch.
+    /// The flows that wait for the open batch.
     flows: Option<Arc<JoinedFlows>>,
+    /// The flows that wait for the task's current call, which include those of the open batch.
+    task_flows: Option<Arc<JoinedFlows>>,
 }
 
 /// The part that a read takes.
@@ -126,10 +128,11 @@ impl<K: Clone + Eq + Hash, T: Clone, E> SharedCalls<K, T, E> {
     ) {
         let close_or_end = |calls: &mut EqualCalls<T, E>| {
             calls.has_task = calls.open.is_some();
-            calls.open.take().zip(calls.flows.clone())
+            calls.task_flows = calls.flows.take();
+            calls.open.take().zip(calls.task_flows.clone())
         };
         while let Some((batch, flows)) = self.update(key, close_or_end) {
-            let result = flows.share(Box::pin(call())).await;
+            let result = flows.first.sync_scope(|| flows.share(Box::pin(call()))).await;
             // An error is never outdated, and another attempt would double the next batch's wait.
             if result.is_err()
                 && let Some(next) = self.update(key, |calls| calls.open.take())
@@ -142,17 +145,24 @@ impl<K: Clone + Eq + Hash, T: Clone, E> SharedCalls<K, T, E> {
 
     fn join(&self, key: &K, caller: BatchCaller<'_>) -> BatchRole<T, E> {
         let mut running = self.running.lock();
-        let idle = EqualCalls { callers: 0, has_task: false, open: None, due: None, flows: None };
+        let idle = EqualCalls {
+            callers: 0,
+            has_task: false,
+            open: None,
+            due: None,
+            flows: None,
+            task_flows: None,
+        };
         let calls = running.entry(key.clone()).or_insert(idle);
         if calls.callers == 0 && !calls.has_task {
             calls.callers = 1;
             return BatchRole::Alone;
         }
-        if calls.open.is_none() && !calls.has_task {
+        if calls.open.is_none() {
             calls.flows = None;
         }
         let flows = calls.flows.get_or_insert_with(JoinedFlows::new);
-        flows.join();
+        calls.task_flows.iter().chain([&*flows]).for_each(|flows| flows.join());
         if let Some(batch) = &calls.open {
             return BatchRole::Member(batch.subscribe(), false);
         }

@@ -19,8 +19,13 @@ use arc_swap::ArcSwap;
 use zot_config::{ConfigError, ConfigProblem, KeyPath, Secret, http::auth::LdapConfig as Settings};
 use zot_contract::BoxError;
 use zot_macros::boxed;
-use zot_runtime::fairness::{FairLimits, FairSemaphore};
-use zot_runtime::{file_watch::FileWatch, tasks::BackgroundTasks, telemetry::chain, tls::TlsError};
+use zot_runtime::{
+    fairness::{FairLimits, FairSemaphore},
+    file_watch::FileWatch,
+    tasks::BackgroundTasks,
+    telemetry::chain,
+    tls::TlsError,
+};
 
 use self::{connector::LdapConnector, directory::LdapDirectory, query::LdapUserQuery};
 use super::foreign_logins::is_docker_hub_token;

@@ -8,7 +8,10 @@ use parking_lot::Mutex;
 use sha2::Sha256;
 use zot_config::Secret;
 use zot_macros::boxed;
-use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks};
+use zot_runtime::{
+    fairness::{FlowKey, RequestFlow},
+    tasks::{BackgroundTasks, DeduplicatedTasks},
+};
 use zot_timing::ExpiringCache;
 
 use crate::identity::{AuthenticatedUser, CredentialVerdict, PasswordSource};
@@ -130,10 +133,12 @@ impl PasswordSource for PasswordCache {
         if let Some(proof) = self.verified.cached(version, &key) {
             return CredentialVerdict::Proved(proof);
         }
+        // A stale password in a loop must not lock out the other users at its address.
+        let flow = RequestFlow { member: FlowKey::of_identity(user), ..RequestFlow::current() };
         let (verified, user, password) =
             (Arc::clone(&self.verified), user.to_owned(), password.clone());
         let check = async move { verified.check_at_source(version, key, &user, &password).await };
-        match self.checks.result((version, key), check).await {
+        match self.checks.result((version, key), flow.scope(check)).await {
             Some(SharedVerdict::Proved(proof)) => CredentialVerdict::Proved(proof),
             Some(SharedVerdict::Wrong) => CredentialVerdict::Wrong,
             Some(SharedVerdict::Unavailable { what, source }) => {

@@ -34,7 +34,7 @@ use crate::{
 /// How often an interrupted download of a blob is resumed, unless `maxRetries` sets it.
 const RESUMPTIONS_MAX: u32 = 5;
 /// The most concurrent downloads of blobs from a registry, unless `reqConcurrent` sets it.
-const DOWNLOADS_MAX: u32 = 16;
+const DOWNLOADS_MAX: usize = 16;
 /// The most concurrent downloads that go to a single client each. Servers allow about a hundred
 /// requests on a connection. Further ones, also for manifests, would wait until they fail.
 const PASSING_MAX: usize = 64;
@@ -68,10 +68,9 @@ pub struct RegistryClient {
     completed_referrers: CompletedReferrers,
 }
 
-/// While several tenants download, an eighth of the limit is kept for the small ones.
-fn download_limit(downloads: usize) -> FairSemaphore {
-    let limits = FairLimits::new(downloads).reserving(downloads / 8).lending_reserve();
-    FairSemaphore::new("upstream_downloads", limits)
+/// Adds a reserve for small tenants. It is never lent, because a download may take minutes.
+fn with_reserve(downloads: usize) -> FairLimits {
+    FairLimits::new(downloads + downloads / 8).reserving(downloads / 8)
 }
 
 impl RegistryClient {
@@ -108,8 +107,10 @@ impl RegistryClient {
             };
             hosts.push(RegistryHost::new(config, &api_url(url), mirrored, credentials)?);
         }
-        let downloads = usize::try_from(config.concurrent_requests.unwrap_or(DOWNLOADS_MAX))
-            .unwrap_or(usize::MAX);
+        let downloads = match config.concurrent_requests {
+            Some(limit) => FairLimits::new(limit as usize),
+            None => with_reserve(DOWNLOADS_MAX),
+        };
         Ok(Self {
             name: registry,
             hosts,
@@ -119,8 +120,8 @@ impl RegistryClient {
             wildcard: config.wildcard().map(str::to_owned),
             resumptions_max: config.max_retries.unwrap_or(RESUMPTIONS_MAX),
             blob_timeout: config.response_header_timeout,
-            downloads: download_limit(downloads),
-            passing: download_limit(PASSING_MAX),
+            downloads: FairSemaphore::new("upstream_downloads", downloads),
+            passing: FairSemaphore::new("upstream_downloads", with_reserve(PASSING_MAX)),
             completed_referrers: CompletedReferrers::default(),
         })
     }
