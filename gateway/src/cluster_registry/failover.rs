@@ -1,6 +1,6 @@
 //! Routes a call to the member that can serve it.
 
-use std::{any::Any, future, sync::Arc, time::Duration};
+use std::{any::Any, future, pin::pin, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, select_all};
 use tokio::time::{Instant, sleep};
@@ -11,10 +11,12 @@ use zot_contract::{
 };
 use zot_oci::RepositoryName;
 use zot_rpc::UnreachablePeer;
+use zot_runtime::fairness::{FlowClass, RequestFlow};
 
 use super::{
     ClusterRegistry,
     members::{MemberBackend, MemberHealth},
+    read_window::{ReadWindow, run_counted},
     unavailable,
 };
 
@@ -90,17 +92,29 @@ impl ClusterRegistry {
         act: CallEffect,
         call: &MemberCall<'_>,
     ) -> Result<AnyResponse> {
-        let placement = self.directory.placement()?;
+        let mut placement = self.directory.placement()?;
         let cx = &match act {
             CallEffect::Change if placement.view().storage == MemberStorage::Shared => {
                 attempting(cx)
             }
             CallEffect::Change | CallEffect::Read => cx.clone(),
         };
+        let is_counted = act == CallEffect::Read
+            && !cx.allows_stale
+            && RequestFlow::current().class != FlowClass::Exempt;
         let begun = Instant::now();
         let moved = loop {
-            let candidates = self.candidates_for(cx, &placement, about, act)?;
-            match self.try_candidates(&placement, cx, candidates, act, call).await {
+            let mut candidates = self.candidates_for(cx, &placement, about, act)?;
+            let window = candidates.first().filter(|_| is_counted).map(|it| &it.backend.reads);
+            let mut permit = window.and_then(ReadWindow::try_enter);
+            if let Some(window) = window.filter(|_| permit.is_none()) {
+                permit = Some(window.enter().await?);
+                // The owner may have failed meanwhile.
+                placement = self.directory.placement()?;
+                candidates = self.candidates_for(cx, &placement, about, act)?;
+            }
+            let trying = pin!(self.try_candidates(&placement, cx, candidates, act, call));
+            match run_counted(permit, trying).await {
                 Err(RegistryError::Moved { view })
                     if view < placement.view().number && begun.elapsed() < NEWS_WITHIN =>
                 {

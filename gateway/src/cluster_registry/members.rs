@@ -22,6 +22,7 @@ use zot_rpc::{NodeDialer, RemoteRegistry};
 use super::{
     RETRY_AFTER,
     member_registry::{MemberRegistry, OwnNode},
+    read_window::ReadWindow,
 };
 
 /// How long a member may take to respond before it is pinged.
@@ -57,6 +58,7 @@ pub(super) enum MemberHealth {
 pub(super) struct MemberBackend {
     pub(super) address: String,
     registry: Box<dyn MemberRegistry>,
+    pub(super) reads: ReadWindow,
     heard: Mutex<Instant>,
     /// Whether it did not respond the last time. Other members are then tried first.
     lost: AtomicBool,
@@ -103,6 +105,7 @@ impl ClusterMembers {
         let backend = Arc::new(MemberBackend {
             address: member.address.clone(),
             registry: self.reach(member)?,
+            reads: ReadWindow::new(),
             heard: Mutex::new(Instant::now()),
             lost: AtomicBool::new(false),
             cut_off: Mutex::default(),

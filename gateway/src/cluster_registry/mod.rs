@@ -35,6 +35,7 @@ mod operations;
 mod overview;
 mod owner_directory;
 mod quotas;
+mod read_window;
 mod routing;
 mod seeds;
 mod segments;

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use zot_tests::{Client, Reply, wait};
 
 /// The concurrent requests of a flood.
-pub(super) const BACKLOG: usize = 60;
+pub(super) const BACKLOG: usize = 40;
 
 /// A client behind the trusted proxy.
 #[derive(Clone)]
@@ -93,11 +93,13 @@ impl RequestFlood {
         .await;
     }
 
-    /// Waits until this flood is served about `factor` times as often as the other one.
+    /// Waits until this flood is served about `factor` times as often as the other one. Requests end in
+    /// waves, so each comparison lasts for a whole backlog of the slower flood.
     pub(super) async fn gets_share(&self, factor: usize, other: &Self) {
         wait::until(&format!("the shares are {factor} to 1"), async || {
-            let (((), own), others) =
-                other.served_during(self.served_during(self.until_served(BACKLOG))).await;
+            let (((), own), others) = other
+                .served_during(self.served_during(self.until_served(factor.max(2) * BACKLOG)))
+                .await;
             println!("shares of {own} to {others}");
             own.abs_diff(factor * others) < own / 3
         })

@@ -28,7 +28,7 @@ async fn tenants_share_the_database_behind_two_gateways() {
 async fn tenants_share_the_database(shape: Shape) {
     let registry = SlowRegistry::start(shape).await;
     let robots = create_robots(&registry).await;
-    registry.delay(20);
+    registry.delay(25);
     let alice = TenantClient::user(&registry.gateways[0], "alice", "secret");
 
     let flood = RequestFlood::start(slice::from_ref(&alice)).await;
@@ -120,19 +120,19 @@ async fn streams_of_one_connection_take_turns(registry: &SlowRegistry) {
 }
 
 async fn work_for_clients_that_left_is_dropped(registry: &SlowRegistry, client: &TenantClient) {
-    registry.delay(250);
+    registry.delay(150);
     wait::until("the backlog ends without its calls", async || {
         let queued =
-            wait::until("calls wait", async || registry.node_metric(WAITING).await > BACKLOG);
+            wait::until("calls wait", async || registry.node_metric(WAITING).await > 2 * BACKLOG);
         tokio::select! {
-            _ = join_all((0..2 * BACKLOG).map(|_| client.crawl())) => return false,
+            _ = join_all((0..3 * BACKLOG).map(|_| client.crawl())) => return false,
             () = queued => {}
         }
-        // Behind the backlog, the next request would take more than five rounds of the pool.
+        // Behind the backlog, the next request would take longer than two of another tenant.
         let other = TenantClient::anonymous(&client.client, 4);
         tokio::select! {
             is_served = client.crawl() => is_served,
-            _ = async { for _ in 0..3 { other.crawl().await; } } => false,
+            _ = async { (other.crawl().await, other.crawl().await) } => false,
         }
     })
     .await;
