@@ -17,6 +17,7 @@ use zot_ports::{
     BlobAddress, BlobKey, Error, Result,
     blobs::{BlobStore, Opened, SegmentSource, StagedBytes, StagingProperties, StoredFile},
 };
+use zot_runtime::fairness::RequestFlow;
 use zot_timing::ExpiringCache;
 
 use super::{
@@ -86,15 +87,16 @@ impl CachedBlobs {
         let cache = self.cache.clone();
         let key = self.key(at);
         let blob = self.blob(at, size);
+        let flow = RequestFlow::current();
         let open = move |rest| {
             let cache = cache.clone();
             let source = source.clone();
             let segment = BlobSegment::containing(key, &blob, rest);
             let range = first_segment_of(rest);
-            async move {
+            flow.scope(async move {
                 let pieces = cache.read(&segment, range, source).await?;
                 Ok(OpenedSegment { range, pieces })
-            }
+            })
         };
         read_segments(range, open, |error| Error::Interrupted(error.into())).await
     }

@@ -58,8 +58,8 @@ impl SegmentFetch {
         let _permit = match source {
             Some(_) => None,
             None => match timeout(WAIT_MAX, cache.fetches.acquire()).await {
-                Ok(permit) => permit.ok(),
-                Err(_) => return,
+                Ok(Ok(permit)) => Some(permit),
+                Ok(Err(_)) | Err(_) => return,
             },
         };
         let path = cache.directory.fetching(&self.segment.key, self.number);

@@ -29,7 +29,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::{
-    sync::{OnceCell, Semaphore, watch},
+    sync::{OnceCell, watch},
     time::timeout,
 };
 use zot_contract::{GrowingFile, SEGMENT_BYTES};
@@ -42,6 +42,7 @@ use zot_ports::{
     blocking,
 };
 use zot_runtime::{
+    fairness::{FairLimits, FairSemaphore},
     tasks::{spawn, spawn_blocking},
     telemetry::chain,
 };
@@ -76,7 +77,7 @@ const VERIFIED_MAX: usize = 1 << 17;
 pub struct BlobCache {
     directory: BlobCacheDirectory,
     state: Mutex<CacheState>,
-    fetches: Semaphore,
+    fetches: FairSemaphore,
     /// Set once the directory has been listed. Nothing is fetched before.
     loaded: OnceLock<()>,
     /// Wakes the reads that wait for `loaded`.
@@ -128,7 +129,10 @@ impl BlobCache {
         let cache = Arc::new(Self {
             directory: BlobCacheDirectory::open(directory)?,
             state: Mutex::new(state),
-            fetches: Semaphore::new(FETCHES_MAX),
+            fetches: FairSemaphore::new(
+                "segment_fetches",
+                FairLimits::new(FETCHES_MAX).reserving(FETCHES_MAX / 8).lending_reserve(),
+            ),
             loaded: OnceLock::new(),
             is_loaded: watch::Sender::new(false),
             peers: OnceLock::new(),

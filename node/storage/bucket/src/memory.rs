@@ -1,104 +1,88 @@
 //! Limits the memory of all uploads together: a budget for bytes on their way, and room for some
 //! that are already in the bucket.
 
-use std::{
-    collections::VecDeque,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::{collections::VecDeque, time::Duration};
 
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zot_ports::{Error, Result};
+use zot_runtime::fairness::{FairLimits, FairPermit, FairSemaphore, RequestFlow};
 
 use crate::buffer::UploadBuffer;
 
 /// The unit in which memory is counted, in bytes.
 const UNIT_BYTES: u64 = 4 << 10;
+/// When to try again if too many uploads wait.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Memory that all uploads share.
 ///
 /// An upload never waits for memory while it holds bytes that only its client can release. If the
 /// budget is used up, the upload first sends its bytes to the bucket. Uploads that fill a part
-/// slowly do so too while others wait. So slow clients delay the others at most for as long as a
-/// client may be silent.
+/// slowly do so too while others wait.
 #[derive(Debug, Clone)]
 pub(crate) struct UploadMemoryBudget {
-    free: Arc<Semaphore>,
-    units: u32,
-    waiting: Arc<AtomicUsize>,
+    memory: FairSemaphore,
+    units: usize,
 }
 
 /// A share of the budget. Dropping it returns the memory.
 #[derive(Debug, Default)]
-pub(crate) struct UploadMemoryShare(Option<OwnedSemaphorePermit>);
+pub(crate) struct UploadMemoryShare {
+    permits: Vec<FairPermit>,
+    bytes: u64,
+}
 
 impl UploadMemoryShare {
     pub(crate) fn bytes(&self) -> u64 {
-        self.0.as_ref().map_or(0, |permit| permit.num_permits() as u64 * UNIT_BYTES)
+        self.bytes
+    }
+
+    fn add(&mut self, permit: FairPermit) {
+        self.bytes += permit.units() as u64 * UNIT_BYTES;
+        self.permits.push(permit);
     }
 }
 
 impl UploadMemoryBudget {
     pub(crate) fn new(bytes: u64) -> Self {
-        let units = u32::try_from(bytes.div_ceil(UNIT_BYTES))
-            .unwrap_or(u32::MAX)
-            .clamp(1, Semaphore::MAX_PERMITS as u32);
-        Self { free: Arc::new(Semaphore::new(units as usize)), units, waiting: Arc::default() }
+        let units = usize::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(usize::MAX).max(1);
+        Self { memory: FairSemaphore::new("upload_memory", FairLimits::new(units)), units }
     }
 
     /// Converts bytes to units. A request for more than the whole budget gets the whole budget.
-    fn units(&self, bytes: u64) -> u32 {
-        u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX).min(self.units)
+    fn units(&self, bytes: u64) -> usize {
+        bytes.div_ceil(UNIT_BYTES).min(self.units as u64) as usize
     }
 
     /// Grows a share to at least `bytes`, if enough memory is free. Returns whether it did.
     pub(crate) fn try_grow(&self, share: &mut UploadMemoryShare, bytes: u64) -> bool {
         let more = self.units(bytes.saturating_sub(share.bytes()));
-        let Ok(permit) = self.free.clone().try_acquire_many_owned(more) else { return false };
-        match &mut share.0 {
-            Some(held) => held.merge(permit),
-            None => share.0 = Some(permit),
+        if more > 0 {
+            let Some(permit) = self.memory.try_acquire_for(RequestFlow::current(), more) else {
+                return false;
+            };
+            share.add(permit);
         }
         true
     }
 
     /// Returns whether an upload waits for memory.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+        self.memory.waiting() > 0
     }
 
-    /// Waits for a share of `bytes`. Waiting uploads are served in order.
+    /// Waits for a share of `bytes`. Tenants are served in turn.
     pub(crate) async fn take(&self, bytes: u64) -> Result<UploadMemoryShare> {
-        let _waiting = WaitingUploadGuard::new(&self.waiting);
-        let permit = self.free.clone().acquire_many_owned(self.units(bytes)).await;
-        permit
-            .map(|permit| UploadMemoryShare(Some(permit)))
-            .map_err(|error| Error::Interrupted(error.into()))
+        let permit = self.memory.acquire_for(RequestFlow::current(), self.units(bytes)).await;
+        let mut share = UploadMemoryShare::default();
+        share.add(permit.map_err(|full| Error::unavailable("capacity", RETRY_AFTER, full))?);
+        Ok(share)
     }
 
     /// Returns the free memory in bytes.
     #[cfg(test)]
     pub(crate) fn left(&self) -> u64 {
-        self.free.available_permits() as u64 * UNIT_BYTES
-    }
-}
-
-/// Counts a waiting upload until it is dropped.
-struct WaitingUploadGuard<'a>(&'a AtomicUsize);
-
-impl<'a> WaitingUploadGuard<'a> {
-    fn new(waiting: &'a AtomicUsize) -> Self {
-        waiting.fetch_add(1, Ordering::Relaxed);
-        Self(waiting)
-    }
-}
-
-impl Drop for WaitingUploadGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        (self.units - self.memory.used()) as u64 * UNIT_BYTES
     }
 }
 

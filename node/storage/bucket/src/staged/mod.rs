@@ -269,6 +269,12 @@ impl StagedBytes for StagedUpload {
         self.note(written)
     }
 
+    async fn yield_memory(&mut self) -> Result<()> {
+        self.ensure_not_failed()?;
+        let spilled = self.tail.spill_if_slow().await;
+        self.note(spilled)
+    }
+
     async fn flush(&mut self) -> Result<()> {
         self.ensure_not_failed()?;
         let (sent, saved) = futures::join!(self.parts.settle(), self.tail.save());

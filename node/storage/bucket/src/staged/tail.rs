@@ -124,9 +124,8 @@ impl UploadTail {
         self.recall();
         if self.memory.is_empty() {
             self.since = Instant::now();
-        } else if self.store.budget.is_wanted() && self.since.elapsed() > SLOW {
-            self.spill().await?;
         }
+        self.spill_if_slow().await?;
         let needed = self.memory.len() + piece.len() as u64;
         if needed > self.share.bytes()
             && !self.store.budget.try_grow(&mut self.share, needed.next_multiple_of(GROWTH_BYTES))
@@ -136,6 +135,14 @@ impl UploadTail {
             self.share = self.store.budget.take(piece.len() as u64).await?;
         }
         self.memory.push(piece);
+        Ok(())
+    }
+
+    /// Releases the memory if others wait for it, and the part fills slowly.
+    pub(super) async fn spill_if_slow(&mut self) -> Result<()> {
+        if !self.memory.is_empty() && self.since.elapsed() > SLOW && self.store.budget.is_wanted() {
+            self.spill().await?;
+        }
         Ok(())
     }
 

@@ -195,6 +195,12 @@ pub trait StagedBytes: Debug + Send + Sync {
     /// Appends bytes. A failure may be reported by a later call.
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()>;
 
+    /// Releases memory that other uploads wait for. It is called repeatedly while the client is
+    /// slow. A failure is like that of a write.
+    async fn yield_memory(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     /// Waits until the store has everything that was written.
     async fn flush(&mut self) -> Result<()>;
 

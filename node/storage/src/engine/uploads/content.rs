@@ -1,8 +1,11 @@
 //! The content of an upload in progress. It is hashed once. Small content stays in memory, and
 //! larger content is staged in the blob store.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
+use tokio::time::{Instant, timeout_at};
 use zot_contract::{BoxError, LastUploadWrite, OperationId, UploadId};
 use zot_oci::{Digest, DigestAlgorithm, DigestHasher};
 use zot_ports::{
@@ -14,6 +17,9 @@ use zot_runtime::telemetry::chain;
 
 use super::hashing::UploadHasher;
 use crate::{Error, Result, engine::upload_bytes::UploadBytes};
+
+/// How often an upload that waits for its client offers its memory to others.
+const YIELD_EVERY: Duration = Duration::from_millis(500);
 
 /// The content of an upload so far.
 #[derive(Debug)]
@@ -268,7 +274,8 @@ impl UploadContent {
         let mut gathered = GatheredPieces::default();
         let (mut broken, gathered_bytes) =
             (None, self.hashing.gathered_bytes(self.staging.gathered_bytes));
-        while let Some(piece) = stream.next().await {
+        let mut yield_at = Instant::now() + YIELD_EVERY;
+        while let Some(piece) = self.next_piece(&mut stream, &mut yield_at).await? {
             let piece = match piece {
                 Ok(piece) => piece,
                 Err(error) => {
@@ -291,6 +298,22 @@ impl UploadContent {
             staged.flush().await?;
         }
         Ok(broken)
+    }
+
+    /// Waits for the client, without keeping memory that other uploads wait for.
+    async fn next_piece(
+        &mut self,
+        stream: &mut (impl Stream<Item = std::result::Result<Bytes, BoxError>> + Unpin),
+        yield_at: &mut Instant,
+    ) -> Result<Option<std::result::Result<Bytes, BoxError>>> {
+        let UploadBytes::Staged(staged) = &mut self.bytes else { return Ok(stream.next().await) };
+        loop {
+            if let Ok(piece) = timeout_at(*yield_at, stream.next()).await {
+                return Ok(piece);
+            }
+            staged.yield_memory().await?;
+            *yield_at = Instant::now() + YIELD_EVERY;
+        }
     }
 
     /// Passes gathered pieces to the store, and hashes them meanwhile.
