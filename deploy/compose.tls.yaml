@@ -4,8 +4,8 @@
 #   docker compose -f deploy/compose.yaml -f deploy/compose.tls.yaml up -d
 #   curl --cacert deploy/certificates/ca.pem https://localhost:8443/v2/
 #
-# To terminate TLS at the load balancer instead, give `lb` haproxy.tls.cfg and certificates/haproxy.pem. In `http` of the configuration, remove `tls`
-# and set `port` to 8080.
+# To terminate TLS at the load balancer instead, give `lb` haproxy.tls.cfg and certificates/haproxy.pem. In `http` of the configuration, remove `tls`,
+# set `port` to 8080, and copy `trustedProxies` from config.json.
 
 x-member: &member
   volumes:

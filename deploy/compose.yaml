@@ -19,8 +19,10 @@ x-member: &member
   tmpfs: ["/var/lib/registry:ro"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  mem_limit: 1g
+  # Enough for transfers at the default `http.limits`.
+  mem_limit: 4g
 
+# Do not publish their ports: config.json trusts `X-Forwarded-For` from all private addresses, because that of `lb` varies.
 x-gateway: &gateway
   <<: *member
   command: ["zot-gateway", "serve", "/etc/zot/config.json"]

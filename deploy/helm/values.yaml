@@ -218,13 +218,20 @@ cluster:
       name: ""
       annotations: {}
     credentialsSecret: ""
+    # The ingress controller or load balancer. Without it, all anonymous clients behind it are one tenant. Gateways trust `X-Forwarded-For` from
+    # `networks`, such as the pod network, and the network policy lets only the peers in `from` connect: any other pod could forge its address.
+    trustedProxies:
+      networks: []
+      from: []
+      #  - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: ingress-nginx}}
     autoscaling:
       enabled: false
       maxReplicas: 10
       targetCPUUtilizationPercentage: 70
     resources:
       requests: {cpu: 250m, memory: 128Mi}
-      limits: {memory: 1Gi}
+      # Enough for transfers at the default `http.limits`.
+      limits: {memory: 4Gi}
 
   node:
     # To scale down, remove the last ones from the cluster first: docs/operations/high-availability.md.

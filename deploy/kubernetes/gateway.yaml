@@ -76,7 +76,7 @@ spec:
               exec: {command: ["sleep", "5"]}
           resources:
             limits:
-              memory: 1Gi
+              memory: 4Gi
             requests:
               cpu: 250m
               memory: 128Mi

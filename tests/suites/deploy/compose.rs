@@ -120,3 +120,16 @@ fn with_tls_every_member_gets_the_other_configuration_and_the_certificates() {
         assert_eq!(strings(&tls[&member]["volumes"]), volumes, "{member}");
     }
 }
+
+#[test]
+fn gateways_trust_only_addresses_that_the_load_balancer_wrote() {
+    for file in ["config.json", "config.dynamodb.json"] {
+        assert!(config(file)["http"]["trustedProxies"].is_array(), "{file}");
+    }
+    for file in ["haproxy.cfg", "haproxy.tls.cfg"] {
+        assert!(text(file).contains("\n  http-request del-header X-Forwarded-For\n"), "{file}");
+    }
+    assert!(config("config.tls.json")["http"]["trustedProxies"].is_null());
+    let services = services("compose.yaml");
+    assert!(running("zot-gateway").iter().all(|name| services[name]["ports"].is_null()));
+}

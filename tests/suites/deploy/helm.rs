@@ -163,6 +163,21 @@ fn of_kind<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
 
 #[test]
 #[ignore = "needs Helm and kubeconform"]
+fn gateways_trust_proxies_only_if_no_other_pod_reaches_them() {
+    let (chart, from) = (Chart::new(), json!([{"podSelector": {"matchLabels": {"app": "lb"}}}]));
+    let values = |from: &Value| {
+        let proxies = json!({"networks": ["10.0.0.0/8"], "from": from});
+        OF_A_CLUSTER.replace("{autoscaling:", &format!("{{trustedProxies: {proxies}, autoscaling:"))
+    };
+    assert!(chart.refusal(&values(&json!([]))).contains("forge its address"));
+    let objects = chart.objects(&values(&from));
+    let config = of_kind(&objects, "Secret")["stringData"]["config.json"].as_str().unwrap();
+    assert_eq!(config.parse::<Value>().unwrap()["http"]["trustedProxies"][0], "10.0.0.0/8");
+    assert!(objects.iter().any(|object| object["spec"]["ingress"][0]["from"] == from));
+}
+
+#[test]
+#[ignore = "needs Helm and kubeconform"]
 fn a_release_of_zots_chart_keeps_its_pods_and_volumes() {
     let chart = Chart::new();
     let objects = chart.objects(OF_ZOTS_CHART);

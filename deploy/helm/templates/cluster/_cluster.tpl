@@ -76,6 +76,12 @@ checksum/files: {{ list (include "zot.clusterConfig" .) .Values.cluster.users .V
 {{- $_ := set $storage "blobCache" (dict "directory" "/var/lib/zot/blob-cache" "size" .) }}
 {{- end }}
 {{- $http := dict "address" "0.0.0.0" "port" "8080" "limits" (dict "drainTimeout" "60s") }}
+{{- with dig "trustedProxies" "networks" list .Values.cluster.gateway }}
+{{- if not (and $.Values.cluster.networkPolicy $.Values.cluster.gateway.trustedProxies.from) }}
+{{- fail "cluster.gateway.trustedProxies: name the proxies in `from` and keep `cluster.networkPolicy`, or any pod can forge its address" }}
+{{- end }}
+{{- $_ := set $http "trustedProxies" . }}
+{{- end }}
 {{- if .Values.cluster.users }}
 {{- $_ := set $http "auth" (dict "htpasswd" (dict "path" "/etc/zot/htpasswd")) }}
 {{- end }}

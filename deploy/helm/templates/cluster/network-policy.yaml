@@ -38,6 +38,9 @@ spec:
   ingress:
     - ports:
         - {protocol: TCP, port: http}
+      {{- with dig "trustedProxies" "from" list .Values.cluster.gateway }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
     - from:
         - namespaceSelector: {}
           podSelector:
