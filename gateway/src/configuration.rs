@@ -61,6 +61,11 @@ impl GatewayOptions {
             layer_urls: http.layer_urls.filter().map(Arc::new),
             manifest_bytes_max: http.limits.manifest_bytes_max,
             page_entries_max: http.limits.page_entries_max,
+            connections_max: http.limits.connections_max,
+            downloads_max: http.limits.downloads_max,
+            uploads_max: http.limits.uploads_max,
+            outage_wait: http.limits.outage_wait,
+            upstream_outage_wait: http.limits.upstream_outage_wait,
             body_progress: limit(http.read_timeout),
             early_requests_wait: config
                 .storage

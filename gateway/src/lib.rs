@@ -4,6 +4,7 @@
 //! | file | has |
 //! |---|---|
 //! | `server/` | accepts connections |
+//! | `transfers/` | bounds the buffers of downloads and uploads |
 //! | `http/route/`, `http/access/` | parse paths, and check permissions |
 //! | `http/oci/`, `http/auth/` | the handlers, with one file per resource |
 //! | `http/context/` | the context that every handler receives |
@@ -23,6 +24,7 @@ pub mod cluster_registry;
 mod configuration;
 mod followed_projects;
 mod gateway_server;
+mod guarded_bytes;
 pub mod http;
 mod internal_context;
 mod named_nodes;
@@ -35,6 +37,7 @@ mod sandbox;
 mod served_registry;
 pub mod server;
 mod signature_verifier;
+mod transfers;
 mod zero_copy_queue;
 
 pub use administration::{ClusterMembership, check_rules};

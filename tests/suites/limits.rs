@@ -158,25 +158,25 @@ const IDLE: usize = 150;
 #[tokio::test]
 async fn idle_connections_leave_descriptors_for_blobs() {
     let sandbox = Sandbox::builder().descriptors_max(160).start().await;
-    let mut first = Wire::open(&sandbox).await;
     let mut idle = Vec::new();
     for _ in 0..IDLE {
         let mut wire = Wire::open(&sandbox).await;
         wire.send("GET /v2/ HTTP/1.1\r\nHost: r\r\n\r\n").await;
         idle.push(wire);
     }
+    // An earlier connection could be evicted.
+    let mut last = Wire::open(&sandbox).await;
     let blob = "x".repeat(20 << 10);
     let (length, digest) = (blob.len(), digest_of(blob.as_bytes()));
     for _ in 0..3 {
         let path = format!("/v2/a/blobs/uploads/?digest={digest}");
-        first
-            .send(&format!(
-                "POST {path} HTTP/1.1\r\nHost: r\r\nContent-Length: {length}\r\n\r\n{blob}"
-            ))
-            .await;
-        assert_eq!(status(&first.read_until("\r\n\r\n").await), 201);
-        first.send(&format!("GET /v2/a/blobs/{digest} HTTP/1.1\r\nHost: r\r\n\r\n")).await;
-        assert_eq!(status(&first.read_until(&blob).await), 200);
+        last.send(&format!(
+            "POST {path} HTTP/1.1\r\nHost: r\r\nContent-Length: {length}\r\n\r\n{blob}"
+        ))
+        .await;
+        assert_eq!(status(&last.read_until("\r\n\r\n").await), 201);
+        last.send(&format!("GET /v2/a/blobs/{digest} HTTP/1.1\r\nHost: r\r\n\r\n")).await;
+        assert_eq!(status(&last.read_until(&blob).await), 200);
     }
     let said =
         async || sandbox.logs().text().contains("connectionsMax` exceeds the limit on open files");

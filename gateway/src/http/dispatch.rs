@@ -63,12 +63,15 @@ async fn call_handler(
     call: &HandlerContext<'_>,
     route: &Route,
     health: &Health,
-    body: RequestBody,
+    mut body: RequestBody,
 ) -> Result<Response, HttpRefusal> {
     if let Some(response) = of_process(route, call.method(), health) {
         return Ok(response);
     }
     disabled_changes::refuse(call.options, route, call.method())?;
+    let is_streamed = matches!(route, Route::Uploads { .. } | Route::Upload { .. });
+    let collected_bytes_max = (!is_streamed).then_some(call.options.manifest_bytes_max);
+    let _upload_slot = body.admit(call.transfers, call.head.version, collected_bytes_max).await?;
     let response = match (route, call.method()) {
         (Route::Home, &Method::GET) => home::show(call),
         (Route::Page(page), &Method::GET | &Method::HEAD) => pages::show(call, page).await?,

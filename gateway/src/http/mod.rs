@@ -16,6 +16,7 @@ mod home;
 mod metrics;
 mod notifications;
 mod oci;
+mod outage_wait;
 mod outages;
 mod pages;
 mod personal_namespaces;
@@ -49,8 +50,9 @@ use zot_auth::{
     authn::{AuthRequestParts, LoginRejection},
 };
 use zot_contract::CallContext;
+use zot_runtime::fairness::{FlowKey, RequestFlow};
 
-use crate::zero_copy_queue::ZeroCopyQueue;
+use crate::{transfers::TransferLimits, zero_copy_queue::ZeroCopyQueue};
 
 use self::{
     access::{
@@ -63,6 +65,7 @@ use self::{
     context::HandlerContext,
     error::HttpRefusal,
     metrics::RequestMeter,
+    outage_wait::{OutageWaiters, RepeatablePull, is_outage},
     personal_namespaces::PersonalNamespaces,
     request::{
         body::RequestBody, described::described, early::EarlyRequests, id::RequestIds, namespace,
@@ -93,6 +96,8 @@ pub struct Gateway {
     early: EarlyRequests,
     fail_delay: FailDelay,
     outages: outages::DatabaseOutages,
+    outage_waiters: OutageWaiters,
+    transfers: Arc<TransferLimits>,
     pub(crate) notifications: notifications::RequestNotifications,
     upstream_access: UpstreamAccessCache,
     namespaces: PersonalNamespaces,
@@ -115,6 +120,12 @@ impl Gateway {
             early: EarlyRequests::within(options.early_requests_wait),
             fail_delay: FailDelay::new(),
             outages: outages::DatabaseOutages::default(),
+            outage_waiters: OutageWaiters::new(),
+            transfers: Arc::new(TransferLimits::new(
+                options.connections_max,
+                options.downloads_max,
+                options.uploads_max,
+            )),
             notifications: notifications::RequestNotifications::default(),
             upstream_access: UpstreamAccessCache::new(),
             namespaces: PersonalNamespaces::new(),
@@ -191,14 +202,51 @@ impl Gateway {
             return Ok(redirect);
         }
         let route = route.map_err(|reason| HttpRefusal::unroutable(reason, &head.method))?;
-        self.serve(opened, connection, cx, (route, head, body), report).await
+        let options = self.options.load_full();
+        let (pull, body) = RepeatablePull::of(&route, head, body, &options).await?;
+        match (
+            self.serve(opened, connection.clone(), cx.clone(), (route, head, body), report).await,
+            pull,
+        ) {
+            (Err(refusal), Some(pull)) if is_outage(&refusal) => {
+                Box::pin(self.serve_again(opened, connection, cx, (pull, head, refusal), report))
+                    .await
+            }
+            (served, _) => served,
+        }
+    }
+
+    /// Repeats a pull until the outage or its time is over.
+    async fn serve_again(
+        &self,
+        opened: &GatewayServices,
+        connection: ClientConnection<'_>,
+        cx: CallContext,
+        (pull, head, refusal): (RepeatablePull, &Arc<Parts>, HttpRefusal),
+        report: &mut RequestLogger,
+    ) -> Result<Response, HttpRefusal> {
+        let (options, Ok(route)) = (self.options.load_full(), self.route(head)) else {
+            return Err(refusal);
+        };
+        let Some(mut wait) = self.outage_waiters.join(&pull, &route, head, &options) else {
+            return Err(refusal);
+        };
+        let (time_left, mut served) = (wait.time_left(), Err(refusal));
+        let attempts = async {
+            while served.as_ref().is_err_and(is_outage) && wait.pause(&self.health).await {
+                let request = (route.clone(), head, pull.body(head, &options));
+                served = self.serve(opened, connection.clone(), cx.clone(), request, report).await;
+            }
+        };
+        tokio::time::timeout(time_left, attempts).await.ok();
+        served
     }
 
     /// Identifies the client, checks its permissions, and runs the endpoint's handler.
     async fn serve(
         &self,
         opened: &GatewayServices,
-        ClientConnection { peer, outlet }: ClientConnection<'_>,
+        ClientConnection { peer, outlet, assign }: ClientConnection<'_>,
         cx: CallContext,
         (mut route, head, body): (Route, &Arc<Parts>, RequestBody),
         report: &mut RequestLogger,
@@ -232,6 +280,7 @@ impl Gateway {
             identified.map_err(|rejected| challenge.rejecting(rejected))?;
         report.enter_flow(&identity, request_class(&route, &head.method), &options.weights);
         let checked_upstream = private_upstream::read_repository(&route, &requirement);
+        assign(RequestFlow::current().tenant);
         let permit =
             ClientRights { access: &access, who: &identity, asked, challenge, checked_upstream };
         let created =
@@ -267,16 +316,12 @@ impl Gateway {
             options: &options,
             permit: &permit,
             cx: &cx,
+            transfers: &self.transfers,
             outlet,
             head,
         };
         report.passed();
-        let answered = dispatch::dispatch(&call, &route, &self.health, body).await;
-        let answered = self.notifications.after(&call, &route, answered).await;
-        // Guessing passwords takes as long at the token endpoint as elsewhere.
-        if matches!(route, Route::Token) && auth::token::was_wrong(head, &answered) {
-            self.fail_delay.hold(access.delay_of(&LoginRejection::Wrong), &self.health).await;
-        }
+        let answered = self.run_handler(&call, &route, body).await;
         let answered = answered.map(|mut response| {
             let echoed = namespace.map(|registry| (header::OCI_NAMESPACE, header::value(registry)));
             response.headers_mut().extend(echoed);
@@ -284,12 +329,30 @@ impl Gateway {
         });
         auth::with_cookies(answered, cookies)
     }
+
+    async fn run_handler(
+        &self,
+        call: &HandlerContext<'_>,
+        route: &Route,
+        body: RequestBody,
+    ) -> Result<Response, HttpRefusal> {
+        let answered = dispatch::dispatch(call, route, &self.health, body).await;
+        let answered = self.notifications.after(call, route, answered).await;
+        // Guessing passwords takes as long at the token endpoint as elsewhere.
+        if matches!(route, Route::Token) && auth::token::was_wrong(call.head, &answered) {
+            self.fail_delay.hold(call.access.delay_of(&LoginRejection::Wrong), &self.health).await;
+        }
+        answered
+    }
 }
 
 /// The connection of a request.
+#[derive(Clone)]
 struct ClientConnection<'a> {
     peer: &'a ClientPeer,
     outlet: Option<ZeroCopyQueue>,
+    /// Counts the connection towards a tenant.
+    assign: &'a (dyn Fn(FlowKey) + Sync),
 }
 
 /// Whether a request is about the process itself, which serves it from the moment it starts.

@@ -64,7 +64,7 @@ impl Default for SandboxSettings {
             finder: None,
             signatures: None,
             access: AuthService::default(),
-            options: GatewayOptions::default(),
+            options: GatewayOptions { outage_wait: Duration::ZERO, ..GatewayOptions::default() },
             server: ServerOptions::default(),
             logs: RequestLogs { access: AccessLog::disabled(), audit: None },
             rate: None,

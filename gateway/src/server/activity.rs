@@ -11,12 +11,16 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use zot_runtime::fairness::FlowKey;
 use zot_timing::milliseconds;
 
 use super::ServerOptions;
 
 /// Milliseconds since the connection was accepted, plus one: 0 stands for "never".
 type Moment = u64;
+
+/// A read or write of this size during a request is more than the usual headers or a ping.
+const MOVED_BYTES_MIN: usize = 1000;
 
 /// The recorded activity of one connection.
 pub(super) struct ConnectionActivity {
@@ -28,11 +32,41 @@ pub(super) struct ConnectionActivity {
     served: AtomicBool,
     idle_since: AtomicU64,
     head_since: AtomicU64,
+    /// Since when the socket takes no more bytes.
+    blocked_since: AtomicU64,
+    /// When bytes of a body were last read or written.
+    moved_at: AtomicU64,
+    /// The tenant of the last request, and before that the peer's address.
+    tenant: AtomicU64,
     /// Responses in progress. Each has the moment since when the client has been slow to take more,
     /// or 0.
     responses: Mutex<Vec<Arc<AtomicU64>>>,
     /// Cancelled when the connection has to end after the requests in progress.
     ends: CancellationToken,
+}
+
+/// What a connection is used for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ConnectionUse {
+    /// It has had no complete request for this time.
+    Idle(Duration),
+    /// Its client has read nothing for this time.
+    Stalled(Duration),
+    /// It has a request in progress.
+    Busy,
+    /// It ends after the requests in progress.
+    Ending,
+}
+
+impl ConnectionUse {
+    /// Returns the name in metrics.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Idle(_) => "idle",
+            Self::Stalled(_) => "stalled",
+            Self::Busy | Self::Ending => "busy",
+        }
+    }
 }
 
 /// The treatment of a connection.
@@ -56,6 +90,9 @@ impl ConnectionActivity {
             served: AtomicBool::new(false),
             idle_since: AtomicU64::new(0),
             head_since: AtomicU64::new(0),
+            blocked_since: AtomicU64::new(0),
+            moved_at: AtomicU64::new(0),
+            tenant: AtomicU64::new(0),
             responses: Mutex::default(),
             ends,
         }
@@ -83,6 +120,66 @@ impl ConnectionActivity {
     /// Marks the connection as shared by requests.
     pub(super) fn share(&self) {
         self.shared.store(true, Relaxed);
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        self.shared.load(Relaxed)
+    }
+
+    pub(super) fn tenant(&self) -> FlowKey {
+        FlowKey(self.tenant.load(Relaxed))
+    }
+
+    /// Counts the connection towards a tenant.
+    pub(super) fn assign(&self, tenant: FlowKey) {
+        self.tenant.store(tenant.0, Relaxed);
+    }
+
+    /// Records an attempt to write.
+    pub(super) fn wrote(&self, is_blocked: bool) {
+        match (is_blocked, self.blocked_since.load(Relaxed)) {
+            (true, 0) => self.blocked_since.store(self.now(), Relaxed),
+            (false, 1..) => {
+                // The end of a response is written after its request has ended.
+                self.idle_since.store(self.now(), Relaxed);
+                self.blocked_since.store(0, Relaxed);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records the size of a read or write.
+    pub(super) fn moved(&self, bytes: usize) {
+        if bytes >= MOVED_BYTES_MIN && self.in_flight.load(Relaxed) > 0 {
+            self.moved_at.store(self.now(), Relaxed);
+        }
+    }
+
+    pub(super) fn has_moved_within(&self, time: Duration) -> bool {
+        let moved_at = self.moved_at.load(Relaxed);
+        moved_at != 0 && self.now().saturating_sub(moved_at) < milliseconds(time)
+    }
+
+    pub(super) fn usage(&self) -> ConnectionUse {
+        let since = |moment: Moment| Duration::from_millis(self.now().saturating_sub(moment));
+        match (self.blocked_since.load(Relaxed), self.in_flight.load(Relaxed)) {
+            (0, 0) => ConnectionUse::Idle(since(self.idle_since.load(Relaxed))),
+            (0, in_flight) => match self.streams_stalled_since(in_flight) {
+                0 if self.ends.is_cancelled() => ConnectionUse::Ending,
+                0 => ConnectionUse::Busy,
+                stalled => ConnectionUse::Stalled(since(stalled)),
+            },
+            (blocked, _) => ConnectionUse::Stalled(since(blocked)),
+        }
+    }
+
+    /// Returns since when all requests of a shared connection wait for the client. Requests that go
+    /// on may belong to other clients, behind a proxy.
+    fn streams_stalled_since(&self, in_flight: usize) -> Moment {
+        let responses = self.responses.lock();
+        let moments = || responses.iter().map(|waiting| waiting.load(Relaxed));
+        let all_stall = responses.len() >= in_flight && moments().all(|since| since != 0);
+        moments().max().filter(|_| all_stall && self.is_shared()).unwrap_or(0)
     }
 
     /// Records that bytes arrived.
@@ -136,16 +233,10 @@ impl ConnectionActivity {
         }
         let in_flight = self.in_flight.load(Relaxed);
         if in_flight > 0 {
-            let stalls =
-                |waiting: &Arc<AtomicU64>| lasted(waiting.load(Relaxed), options.write_progress);
             // A response alone on its connection moves with every write, and `ProgressIo` limits
             // the time between writes. A slow client may take longer for a whole piece.
-            if self.shared.load(Relaxed) {
-                let responses = self.responses.lock();
-                // Requests that go on may belong to other clients, behind a proxy.
-                if responses.len() >= in_flight && responses.iter().all(stalls) {
-                    return TimeoutDecision::Cut("the client does not read the response");
-                }
+            if lasted(self.streams_stalled_since(in_flight), options.write_progress) {
+                return TimeoutDecision::Cut("the client does not read the response");
             }
         } else if !self.shared.load(Relaxed)
             && lasted(self.head_since.load(Relaxed), options.header_read_timeout)

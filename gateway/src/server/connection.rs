@@ -19,7 +19,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use zot_auth::{ClientPeer, PeerTls};
-use zot_runtime::{progress::ProgressIo, tls::TlsSource};
+use zot_runtime::{fairness::FlowKey, progress::ProgressIo, tls::TlsSource};
 
 use super::{
     ServerOptions,
@@ -39,9 +39,9 @@ const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Uploads arrive in pieces of at most this size.
 const BUFFER_BYTES_MAX: usize = 256 * 1024;
 /// The maximum number of bytes that a client may send ahead on one HTTP/2 stream, and on all
-/// streams of a connection together.
+/// streams of a connection together. Seven uploads can wait for a slot without blocking an eighth.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// The largest HTTP/2 frame. Larger frames have less overhead; smaller ones let streams take turns.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
 /// The maximum number of concurrent requests on one HTTP/2 connection.
@@ -92,8 +92,20 @@ impl ConnectionHandler {
         self.cut.cancel();
     }
 
+    /// Starts to record the activity of a connection.
+    pub(super) fn begin(&self, peer: SocketAddr) -> Arc<ConnectionActivity> {
+        let activity = ConnectionActivity::until(self.drain.child_token());
+        activity.assign(FlowKey::of_address(peer.ip()));
+        Arc::new(activity)
+    }
+
     /// Serves one connection until it ends.
-    pub(super) async fn serve(&self, stream: TcpStream, peer: SocketAddr) {
+    pub(super) async fn serve(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        activity: Arc<ConnectionActivity>,
+    ) {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%peer, %error, "could not disable Nagle's algorithm");
         }
@@ -101,7 +113,9 @@ impl ConnectionHandler {
             let outlet = ZeroCopyQueue::default();
             let stream =
                 ProgressIo::new(PlainIo::new(stream, outlet.clone()), self.options.write_progress);
-            return self.serve_stream(stream, ClientPeer::plain(peer), Some(outlet)).await;
+            return self
+                .serve_stream(stream, ClientPeer::plain(peer), Some(outlet), activity)
+                .await;
         };
         let stream = ProgressIo::new(stream, self.options.write_progress);
         let handshake =
@@ -109,7 +123,7 @@ impl ConnectionHandler {
         match self.drain.run_until_cancelled(handshake).await {
             Some(Ok(Ok(stream))) => {
                 let peer = encrypted(peer, stream.get_ref().1);
-                self.serve_stream(stream, peer, None).await;
+                self.serve_stream(stream, peer, None, activity).await;
             }
             Some(Ok(Err(error))) => tracing::debug!(%peer, %error, "tls handshake failed"),
             Some(Err(_)) => tracing::debug!(%peer, "tls handshake timed out"),
@@ -123,9 +137,9 @@ impl ConnectionHandler {
         stream: S,
         peer: ClientPeer,
         outlet: Option<ZeroCopyQueue>,
+        activity: Arc<ConnectionActivity>,
     ) {
         let address = peer.address;
-        let activity = Arc::new(ConnectionActivity::until(self.drain.child_token()));
         let first = tokio::time::timeout(
             self.options.header_read_timeout,
             WatchedIo::begin(stream, Arc::clone(&activity)),

@@ -3,7 +3,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -20,6 +20,7 @@ use zot_contract::BoxError;
 
 use super::activity::ConnectionActivity;
 use crate::{
+    guarded_bytes::guarded,
     http::{Gateway, Health, LoggedBody},
     zero_copy_queue::ZeroCopyQueue,
 };
@@ -38,7 +39,8 @@ pub(super) async fn serve_request(
     let version = request.version();
     let request =
         request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
-    let mut response = gateway.respond(peer, outlet, request).await;
+    let assign = |tenant| exchange.0.assign(tenant);
+    let mut response = gateway.respond(peer, outlet, &assign, request).await;
     if response.status() == StatusCode::SERVICE_UNAVAILABLE
         && is_better_elsewhere(gateway.health(), exchange.0.accepted())
     {
@@ -47,7 +49,7 @@ pub(super) async fn serve_request(
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
     }
-    response.map(|body| MonitoredBody { body, waiting: None, exchange })
+    response.map(|body| MonitoredBody { body, waiting: None, unsent: Weak::new(), exchange })
 }
 
 /// Returns whether a client that connected at `accepted` should connect again, because this gateway
@@ -79,7 +81,18 @@ impl Drop for InFlightRequest {
 pub(super) struct MonitoredBody {
     body: LoggedBody,
     waiting: Option<Arc<AtomicU64>>,
+    /// On a shared connection, each frame keeps this until it is sent.
+    unsent: Weak<UnsentFrames>,
     exchange: InFlightRequest,
+}
+
+/// Ends the wait for the client when it is dropped.
+struct UnsentFrames(Arc<AtomicU64>);
+
+impl Drop for UnsentFrames {
+    fn drop(&mut self) {
+        self.0.store(0, Relaxed);
+    }
 }
 
 impl MonitoredBody {
@@ -103,12 +116,19 @@ impl http_body::Body for MonitoredBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        if let Some(waiting) = &self.waiting {
+        let is_all_sent = self.unsent.strong_count() == 0;
+        if let Some(waiting) = self.waiting.as_ref().filter(|_| is_all_sent) {
             waiting.store(0, Relaxed);
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let unsent = self.unsent.upgrade();
         self.hand_over();
-        Poll::Ready(frame)
+        let Some(waiting) = self.waiting.as_ref().filter(|_| self.exchange.0.is_shared()) else {
+            return Poll::Ready(frame);
+        };
+        let unsent = unsent.unwrap_or_else(|| Arc::new(UnsentFrames(Arc::clone(waiting))));
+        self.unsent = Arc::downgrade(&unsent);
+        Poll::Ready(frame).map_ok(|frame| frame.map_data(|bytes| guarded(bytes, unsent)))
     }
 
     fn is_end_stream(&self) -> bool {

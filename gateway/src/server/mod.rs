@@ -3,28 +3,36 @@
 
 mod activity;
 mod connection;
+mod eviction;
 mod exchange;
 mod options;
 mod plain_io;
 mod watched_io;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, os::fd::AsFd as _, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
+    task::unconstrained,
+    time::{Instant, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use zot_runtime::{listening, tls::TlsSource};
 
 use crate::http::{Gateway, HealthStage};
 
-use self::connection::ConnectionHandler;
+use self::{connection::ConnectionHandler, eviction::OpenConnections};
 
 pub use self::options::ServerOptions;
 
 /// The pause before the next attempt to accept if the system is out of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The pause between attempts to make room for a connection.
+const EVICTION_PAUSE: Duration = Duration::from_millis(50);
+/// The most connections with send queues as long as the kernel likes.
+const UNLIMITED_QUEUES_MAX: usize = 128;
 
 /// A server that listens. Clients that connect before [`HttpServer::serve`] wait.
 pub struct HttpServer {
@@ -32,6 +40,10 @@ pub struct HttpServer {
     address: SocketAddr,
     connections: Arc<ConnectionHandler>,
     slots: Arc<Semaphore>,
+    connections_max: usize,
+    open: Arc<OpenConnections>,
+    /// Since when connections wait in the backlog because all slots are taken.
+    crowded_since: Option<Instant>,
     drain_timeout: Duration,
 }
 
@@ -74,6 +86,9 @@ impl HttpServer {
             address,
             connections: Arc::new(ConnectionHandler::new(gateway, tls, options)),
             slots: Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS))),
+            connections_max: options.connections_max,
+            open: Arc::default(),
+            crowded_since: None,
             drain_timeout: options.drain_timeout,
         })
     }
@@ -85,31 +100,55 @@ impl HttpServer {
 
     /// Serves until `stop` is cancelled. Then requests in progress may finish within the drain
     /// timeout; the rest is cut.
-    pub async fn serve(self, stop: CancellationToken) -> DrainResult {
-        let tasks = TaskTracker::new();
+    pub async fn serve(mut self, stop: CancellationToken) -> DrainResult {
+        let (tasks, mut number) = (TaskTracker::new(), 0);
         while let Some(Some((stream, peer, slot))) = stop.run_until_cancelled(self.accept()).await {
             let connections = Arc::clone(&self.connections);
-            tasks.spawn(async move {
-                connections.serve(stream, peer).await;
-                drop(slot);
+            if self.open.count() >= UNLIMITED_QUEUES_MAX {
+                zot_os::current().limit_unsent_bytes(stream.as_fd());
+            }
+            let (activity, tracked) = (connections.begin(peer), tasks.token());
+            self.open.spawn(number, Arc::clone(&activity), async move {
+                connections.serve(stream, peer, activity).await;
+                drop((slot, tracked));
             });
+            number += 1;
         }
         self.connections.health().enter(HealthStage::Draining);
         drop(self.listener);
         drain(&self.connections, &tasks, self.drain_timeout).await
     }
 
-    /// Accepts the next connection as soon as the limit allows one more. Returns `None` only if the
-    /// server is gone.
-    async fn accept(&self) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-        let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
+    /// Accepts the next connection, and makes room for it. Returns `None` only if the server is gone.
+    async fn accept(&mut self) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+        let waiting = self.crowded_since.and_then(|_| unconstrained(self.next()).now_or_never());
+        let (stream, peer) = match waiting {
+            Some(waiting) => waiting,
+            None => {
+                self.crowded_since = None;
+                self.next().await
+            }
+        };
+        loop {
+            // Evicted connections no longer count, and release their slots soon.
+            if self.open.count() >= self.connections_max {
+                self.open.make_room(self.crowded_since.get_or_insert_with(Instant::now).elapsed());
+            }
+            if let Ok(slot) = timeout(EVICTION_PAUSE, Arc::clone(&self.slots).acquire_owned()).await
+            {
+                return Some((stream, peer, slot.ok()?));
+            }
+        }
+    }
+
+    async fn next(&self) -> (TcpStream, SocketAddr) {
         loop {
             match self.listener.accept().await {
                 Ok((stream, mut peer)) => {
                     // A socket for both families shows IPv4 addresses in the form of IPv6, which
                     // logs and rules would not recognise.
                     peer.set_ip(peer.ip().to_canonical());
-                    return Some((stream, peer, slot));
+                    return (stream, peer);
                 }
                 Err(error) if is_of_one_connection(&error) => {}
                 Err(error) => {
@@ -139,7 +178,7 @@ async fn drain(
 ) -> DrainResult {
     tasks.close();
     connections.drain();
-    if tokio::time::timeout(time, tasks.wait()).await.is_ok() {
+    if timeout(time, tasks.wait()).await.is_ok() {
         return DrainResult { cut: 0 };
     }
     let cut = tasks.len();

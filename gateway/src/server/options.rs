@@ -11,7 +11,7 @@ const DESCRIPTORS_PER_CONNECTION: u64 = 2;
 /// The limits and timeouts of a server.
 #[derive(Debug, Clone)]
 pub struct ServerOptions {
-    /// The maximum number of connections at a time. Further clients wait to be accepted.
+    /// The maximum number of connections at a time. A further one replaces an unused one, or waits.
     pub connections_max: usize,
     /// The timeout of a TLS handshake, and of a request's head from its first byte to its last. A
     /// client that sends a byte now and then is cut after twice this time at the latest.

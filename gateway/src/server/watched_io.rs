@@ -1,5 +1,5 @@
-//! A connection that records when bytes arrive. It reads the first bytes ahead to recognise the
-//! protocol, and returns them to the first reader.
+//! A connection that records when bytes arrive and when writes block. It reads the first bytes
+//! ahead to recognise the protocol, and returns them to the first reader.
 
 use std::{
     io::{self, IoSlice},
@@ -42,6 +42,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WatchedIo<S> {
     }
 }
 
+impl<S> WatchedIo<S> {
+    fn record_write(&self, wrote: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        self.activity.wrote(wrote.is_pending());
+        if let Poll::Ready(Ok(bytes)) = wrote {
+            self.activity.moved(bytes);
+        }
+        wrote
+    }
+}
+
 impl<S: AsyncRead + Unpin> AsyncRead for WatchedIo<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -58,6 +68,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedIo<S> {
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
             self.activity.received();
+            self.activity.moved(buffer.filled().len() - before);
         }
         read
     }
@@ -69,7 +80,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedIo<S> {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        let wrote = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.record_write(wrote)
     }
 
     fn poll_write_vectored(
@@ -77,7 +89,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedIo<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+        let wrote = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.record_write(wrote)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -70,6 +70,10 @@ pub trait Os: Debug + Sync {
     /// pipe together. Returns whether it is set.
     fn set_receive_low_water(&self, socket: BorrowedFd<'_>, bytes: usize) -> bool;
 
+    /// Keeps a socket from queuing more than a few hundred KiB that its peer has no room for, if
+    /// the system can. Otherwise each peer that reads nothing costs several MiB in the kernel.
+    fn limit_unsent_bytes(&self, socket: BorrowedFd<'_>);
+
     /// Returns a short path to a directory. The address of a Unix socket has room for only about
     /// 100 bytes.
     ///

@@ -14,6 +14,7 @@ pub async fn start_members(members: &mut [Sandbox]) {
         members.iter().map(|member| member.address().to_string()).collect();
     for member in &mut *members {
         member.set("/cluster/members", addresses.clone());
+        member.set("/http/limits/outageWait", "0s");
         member.spawn();
     }
     for member in members {

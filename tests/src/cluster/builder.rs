@@ -39,7 +39,8 @@ impl Builder {
             .expect("a temporary directory");
         let config = json!({
             "storage": {},
-            "http": {"address": "127.0.0.1"},
+            // Tests see every 503 of a pull, at once.
+            "http": {"address": "127.0.0.1", "limits": {"outageWait": "0s"}},
             "log": {"level": "info"},
             "cluster": {"hashKey": HASH_KEY},
         });

@@ -136,7 +136,14 @@ impl Member {
 
     /// Starts its process without waiting.
     pub fn spawn(&mut self) {
-        let text = self.yaml.unwrap_or(Value::to_string)(&self.config);
+        let mut config = self.config.clone();
+        if self.other_release.is_some()
+            && let Some(Value::Object(limits)) = config.pointer_mut("/http/limits")
+        {
+            // Earlier releases do not know it.
+            limits.remove("outageWait");
+        }
+        let text = self.yaml.unwrap_or(Value::to_string)(&config);
         fs::write(self.config_file(), text).expect("the configuration file");
         let mut command = match self.other_release.take() {
             Some(programs) => program_of(&programs.join("zot"), self.binary),

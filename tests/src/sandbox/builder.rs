@@ -68,12 +68,12 @@ impl Builder {
     }
 
     /// Puts the default store in these servers, apart from all other content. Unfinished uploads
-    /// are on its disk.
+    /// are on its disk. Pulls do not wait for the end of an outage.
     pub fn shared(mut self, servers: &Endpoints) -> Self {
         for (key, value) in servers.storage() {
             set(&mut self.config, &format!("/storage/{key}"), value);
         }
-        self.in_services()
+        self.set("/http/limits/outageWait", "0s").in_services()
     }
 
     /// Adds the credentials for the tests' servers to its environment.

@@ -1,6 +1,6 @@
 //! Serves lanes: handles the requests of other processes.
 
-use std::{io, sync::Arc};
+use std::{io, os::fd::AsFd as _, sync::Arc};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -33,6 +33,8 @@ use crate::{
 
 /// The most lanes that this process serves, for all others together. Further requests go over gRPC.
 const SERVED_MAX: usize = 4096;
+/// The most lanes with send queues as long as the kernel likes.
+const UNLIMITED_QUEUES_MAX: usize = 128;
 /// Parts of a file are joined up to about this size. Each frame costs both ends some system calls.
 const JOINED_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
@@ -50,6 +52,9 @@ pub(crate) async fn serve_all(
             Some(_) = lanes.join_next(), if !lanes.is_empty() => {}
             connection = incoming.recv() => match connection {
                 Some(connection) if lanes.len() < SERVED_MAX => {
+                    if let Some(socket) = connection.plain_socket().filter(|_| lanes.len() >= UNLIMITED_QUEUES_MAX) {
+                        zot_os::current().limit_unsent_bytes(socket.as_fd());
+                    }
                     let lane = ServerLane { inbound: LaneConnection::new(connection, REQUEST_IDLE_MAX), served: served.clone() };
                     lanes.spawn(lane.serve(stop.clone()));
                 }

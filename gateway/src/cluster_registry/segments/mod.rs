@@ -27,7 +27,7 @@ use zot_contract::{
     SegmentRole, first_segment_of, read_segments, segment_number,
 };
 use zot_oci::{ByteRange, Digest, RepositoryName};
-use zot_runtime::telemetry::chain;
+use zot_runtime::{fairness::RequestFlow, telemetry::chain};
 use zot_timing::ExpiringCache;
 
 use self::load::SegmentLoad;
@@ -94,7 +94,8 @@ pub(super) async fn read(
     let allows_stale = AtomicBool::new(wanted.cx.allows_stale);
     let download = Arc::new(SegmentedDownload { registry, wanted, size, begun, allows_stale });
     let opening = Arc::clone(&download);
-    let open = move |rest| Arc::clone(&opening).open(rest);
+    let flow = RequestFlow::current();
+    let open = move |rest| flow.scope(Arc::clone(&opening).open(rest));
     let stream = read_segments(range, open, RegistryError::internal).await?;
     // A node checks the digest of a blob with one segment.
     let stream = if size <= SEGMENT_BYTES {

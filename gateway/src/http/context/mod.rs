@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     StorageOverviewSource, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier,
-    zero_copy_queue::ZeroCopyQueue,
+    transfers::TransferLimits, zero_copy_queue::ZeroCopyQueue,
 };
 
 pub(crate) use self::brand_logo::BrandLogo;
@@ -62,6 +62,8 @@ pub(crate) struct HandlerContext<'a> {
     pub(crate) permit: &'a ClientRights<'a>,
     /// The context for calls of the registry.
     pub(crate) cx: &'a CallContext,
+    /// The resources that downloads share.
+    pub(crate) transfers: &'a Arc<TransferLimits>,
     /// Sends bytes past this process's memory, if the connection can.
     pub(crate) outlet: Option<ZeroCopyQueue>,
     /// The request's head.

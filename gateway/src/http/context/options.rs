@@ -33,6 +33,16 @@ pub struct GatewayOptions {
     pub manifest_bytes_max: u64,
     /// The maximum number of entries of one result page of tags or repositories.
     pub page_entries_max: usize,
+    /// The maximum number of connections, each of which may have a download.
+    pub connections_max: usize,
+    /// The maximum number of downloads that have buffers.
+    pub downloads_max: usize,
+    /// The maximum number of uploads that are being received.
+    pub uploads_max: usize,
+    /// How long a pull waits for the end of an outage.
+    pub outage_wait: Duration,
+    /// The same for repositories of an upstream.
+    pub upstream_outage_wait: Duration,
     /// The longest wait for the next bytes of a request's body.
     pub body_progress: Duration,
     /// How long after the start requests may wait for the process to be ready.
@@ -69,6 +79,11 @@ impl Default for GatewayOptions {
             layer_urls: None,
             manifest_bytes_max: 4 * 1024 * 1024,
             page_entries_max: PAGE_ENTRIES_MAX,
+            connections_max: 8192,
+            downloads_max: 256,
+            uploads_max: 512,
+            outage_wait: Duration::from_secs(20),
+            upstream_outage_wait: Duration::ZERO,
             body_progress: Duration::from_secs(60),
             early_requests_wait: Duration::from_secs(3),
             trusted_proxies: Vec::new(),

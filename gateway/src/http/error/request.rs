@@ -6,6 +6,7 @@ use axum::http::{Method, StatusCode, header};
 use zot_auth::{authn::LoginRejection, rate::TooManyRequests};
 use zot_contract::{BoxError, RegistryError};
 use zot_oci::{ErrorCode, InvalidDigest, MediaType, RangeError, media_types};
+use zot_runtime::fairness::QueueFull;
 
 use super::{ApiErrorCode, HttpRefusal, seconds};
 use crate::http::{
@@ -19,6 +20,9 @@ const STARTING_RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The wait before a retry while logins cannot be checked.
 const AUTHENTICATION_RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// The wait before a retry while the client's tenant has too many transfers.
+const CROWDED_RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Docker's manifests, which are refused only where the configuration does not allow them.
 const DOCKER: [MediaType; 2] = [media_types::DOCKER_MANIFEST, media_types::DOCKER_MANIFEST_LIST];
@@ -155,6 +159,14 @@ impl From<TooManyRequests> for HttpRefusal {
             .detail("reason", too_many)
             .header(header::RETRY_AFTER, seconds(too_many.retry_after))
             .denied()
+    }
+}
+
+impl From<QueueFull> for HttpRefusal {
+    fn from(full: QueueFull) -> Self {
+        Self::of(StatusCode::SERVICE_UNAVAILABLE, ApiErrorCode::Unavailable)
+            .detail("reason", full)
+            .header(header::RETRY_AFTER, seconds(CROWDED_RETRY_AFTER))
     }
 }
 

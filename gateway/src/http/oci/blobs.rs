@@ -7,19 +7,16 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::Response,
 };
-use zot_contract::{BlobRequest, FetchedBlob, RegistryError};
+use zot_contract::{BlobBody, BlobRequest, DigestCheck, FetchedBlob, RegistryError};
 use zot_oci::{ByteRange, Digest, RangeError, RangeRequest, RepositoryName};
 
-use super::parts;
+use super::{blob_body::RequestedBlob, parts};
 use crate::http::{
     context::HandlerContext,
     error::HttpRefusal,
     header::{OCTET_STREAM, value},
     request::condition,
-    response::{
-        exact_body::ExactBody,
-        render::{describe_blob, empty, identify, not_modified, response},
-    },
+    response::render::{describe_blob, empty, identify, not_modified, response},
 };
 
 /// `GET /v2/<name>/blobs/<digest>`.
@@ -40,15 +37,17 @@ pub(crate) async fn get(
     // A `Range` that does not apply would follow the client to the presigned URL.
     let accepts_url = !call.headers().contains_key(header::RANGE);
     let request = BlobRequest { accepts_url, ..BlobRequest::default() };
-    let blob = match call.registry.fetch_blob(call.cx, repository, digest, &request).await? {
+    let fetch = call.registry.fetch_blob(call.cx, repository, digest, &request);
+    let (fetched, check) = DigestCheck::observe(digest, fetch).await;
+    let blob @ BlobBody { size, .. } = match fetched? {
         FetchedBlob::Here(blob) => blob,
         other => return redirect(other, digest),
     };
     let mut response =
-        response(StatusCode::OK, ExactBody::of(blob.stream, blob.size, call.outlet.clone()));
+        response(StatusCode::OK, RequestedBlob::new(call, repository, digest).whole(blob, check)?);
     describe_blob(response.headers_mut(), digest, OCTET_STREAM);
     // The server would add it, but over HTTP/2 not for an empty blob.
-    response.headers_mut().insert(header::CONTENT_LENGTH, blob.size.into());
+    response.headers_mut().insert(header::CONTENT_LENGTH, size.into());
     Ok(response)
 }
 
@@ -110,7 +109,7 @@ async fn ranges(
     let ranges = wanted(call.headers(), size).map_err(|reason| HttpRefusal::range(reason, size))?;
     match ranges.as_slice() {
         [range] => one_part(call, repository, digest, *range).await,
-        _ => Ok(parts::multipart(call, repository, digest, ranges, size)),
+        _ => parts::multipart(RequestedBlob::new(call, repository, digest), ranges, size),
     }
 }
 
@@ -146,16 +145,18 @@ async fn one_part(
 ) -> Result<Response, HttpRefusal> {
     let accepts_url = is_plain_range(call.headers());
     let request = BlobRequest { range: Some(range), accepts_url, ..BlobRequest::default() };
-    let blob = match call.registry.fetch_blob(call.cx, repository, digest, &request).await? {
+    let fetch = call.registry.fetch_blob(call.cx, repository, digest, &request);
+    let (fetched, check) = DigestCheck::observe(digest, fetch).await;
+    let blob @ BlobBody { size, .. } = match fetched? {
         FetchedBlob::Here(blob) => blob,
         other => return redirect(other, digest),
     };
     let mut response = response(
         StatusCode::PARTIAL_CONTENT,
-        ExactBody::of(blob.stream, range.length(), call.outlet.clone()),
+        RequestedBlob::new(call, repository, digest).range(blob, range, check)?,
     );
     describe_blob(response.headers_mut(), digest, OCTET_STREAM);
-    let content_range = format!("bytes {}-{}/{}", range.first(), range.last(), blob.size);
+    let content_range = format!("bytes {}-{}/{size}", range.first(), range.last());
     response.headers_mut().insert(header::CONTENT_RANGE, value(content_range));
     Ok(response)
 }

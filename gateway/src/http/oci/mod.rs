@@ -1,6 +1,7 @@
 //! The distribution specification, one resource per file.
 
 pub(super) mod base;
+pub(super) mod blob_body;
 pub(super) mod blobs;
 pub(super) mod cache_control;
 pub(super) mod catalog;

@@ -7,17 +7,16 @@ use axum::{
     response::Response,
 };
 use zot_auth::{AuthService, ClientPeer, authn::Credentials};
+use zot_contract::{BlobBody, DigestCheck};
 use zot_oci::{Digest, RepositoryName};
 
+use super::blob_body::RequestedBlob;
 use crate::http::{
     access::sender::SIGNATURE,
     context::{GatewayOptions, HandlerContext},
     error::HttpRefusal,
     header::{NO_STORE, OCTET_STREAM, value},
-    response::{
-        exact_body::ExactBody,
-        render::{describe_blob, response},
-    },
+    response::render::{describe_blob, response},
     route::Route,
     uri::host::origin,
 };
@@ -73,7 +72,9 @@ pub(crate) async fn get_blob(
     repository: &RepositoryName,
     digest: &Digest,
 ) -> Result<Response, HttpRefusal> {
-    let blob = call.registry.read_blob(call.cx, repository, digest, None).await?;
+    let read = call.registry.read_blob(call.cx, repository, digest, None);
+    let (blob, check) = DigestCheck::observe(digest, read).await;
+    let blob @ BlobBody { size, .. } = blob?;
     let mut url = Route::Blob { repository: repository.clone(), digest: *digest }.to_string();
     if let Ok(Some(Credentials::Bearer(token))) = Credentials::of(call.headers())
         && let Some(keys) = call.access.public_keys()
@@ -82,10 +83,10 @@ pub(crate) async fn get_blob(
         url = format!("{url}?{SIGNATURE}={}", signature.reveal());
     }
     let mut response =
-        response(StatusCode::OK, ExactBody::of(blob.stream, blob.size, call.outlet.clone()));
+        response(StatusCode::OK, RequestedBlob::new(call, repository, digest).whole(blob, check)?);
     let headers = response.headers_mut();
     describe_blob(headers, digest, OCTET_STREAM);
-    headers.insert(header::CONTENT_LENGTH, blob.size.into());
+    headers.insert(header::CONTENT_LENGTH, size.into());
     headers.insert(header::LOCATION, value(url));
     headers.insert(header::CACHE_CONTROL, NO_STORE);
     Ok(response)

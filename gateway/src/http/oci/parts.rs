@@ -7,35 +7,26 @@ use std::{
 
 use axum::{http::StatusCode, response::Response};
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zot_contract::{BlobStream, CallContext, Registry, RegistryError};
-use zot_oci::{ByteRange, Digest, RepositoryName};
+use futures::{StreamExt as _, stream};
+use zot_oci::ByteRange;
 
-use crate::http::{
-    context::HandlerContext,
-    header::value,
-    response::{
-        exact_body::ExactBody,
-        render::{describe_blob, response},
+use super::blob_body::RequestedBlob;
+use crate::{
+    http::{
+        error::HttpRefusal,
+        header::value,
+        response::render::{describe_blob, response},
     },
+    transfers::BlobDownload,
 };
-
-/// A blob whose ranges are read after the handler has returned.
-struct MultiRangeBlob {
-    registry: Arc<dyn Registry>,
-    cx: CallContext,
-    repository: RepositoryName,
-    digest: Digest,
-}
 
 /// The response with all ranges. Each is opened when the previous one has been sent.
 pub(super) fn multipart(
-    call: &HandlerContext<'_>,
-    repository: &RepositoryName,
-    digest: &Digest,
+    blob: RequestedBlob<'_>,
     ranges: Vec<ByteRange>,
     size: u64,
-) -> Response {
+) -> Result<Response, HttpRefusal> {
+    let digest = blob.digest;
     // The boundary is random, so that no content can contain it on purpose.
     let boundary = format!("zot-{:016x}", RandomState::new().hash_one(digest));
     let parts: Vec<(Bytes, ByteRange)> =
@@ -44,40 +35,22 @@ pub(super) fn multipart(
     let length =
         parts.iter().map(|(heading, range)| heading.len() as u64 + range.length()).sum::<u64>()
             + end.len() as u64;
-    let source = MultiRangeBlob {
-        registry: Arc::clone(call.registry),
-        cx: call.cx.clone(),
-        repository: repository.clone(),
-        digest: *digest,
-    };
-    let mut response = response(
-        StatusCode::PARTIAL_CONTENT,
-        ExactBody::of(source.read(parts, end), length, call.outlet.clone()),
-    );
+    let (source, outlet) = (blob.source(None), blob.call.outlet.clone());
+    let frames = stream::iter(parts).flat_map(move |(heading, range)| {
+        let download = BlobDownload::new(Arc::clone(&source), range, None, outlet.clone());
+        stream::iter([Ok(heading)]).chain(download)
+    });
+    let body = blob.body(frames.chain(stream::iter([Ok(end)])), length)?;
+    let mut response = response(StatusCode::PARTIAL_CONTENT, body);
     describe_blob(
         response.headers_mut(),
         digest,
         value(format!("multipart/byteranges; boundary={boundary}")),
     );
-    response
+    Ok(response)
 }
 
 fn heading(boundary: &str, range: ByteRange, size: u64) -> Bytes {
     let (first, last) = (range.first(), range.last());
     format!("\r\n--{boundary}\r\nContent-Type: application/octet-stream\r\nContent-Range: bytes {first}-{last}/{size}\r\n\r\n").into()
-}
-
-impl MultiRangeBlob {
-    fn read(self, parts: Vec<(Bytes, ByteRange)>, end: Bytes) -> BlobStream {
-        let source = Arc::new(self);
-        let part = move |(heading, range): (Bytes, ByteRange)| {
-            let source = Arc::clone(&source);
-            async move {
-                let (cx, repository, digest) = (&source.cx, &source.repository, &source.digest);
-                let blob = source.registry.read_blob(cx, repository, digest, Some(range)).await?;
-                Ok::<_, RegistryError>(stream::iter([Ok(heading.into())]).chain(blob.stream))
-            }
-        };
-        stream::iter(parts).then(part).try_flatten().chain(stream::iter([Ok(end.into())])).boxed()
-    }
 }

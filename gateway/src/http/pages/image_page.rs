@@ -10,6 +10,7 @@ use axum::{
 use tokio::time::timeout;
 use zot_admin::CheckedRule;
 use zot_auth::authz::RepositoryAction;
+use zot_contract::{BlobBody, DigestCheck};
 use zot_oci::{Digest, ManifestReference, RepositoryName, Tag};
 use zot_pages::{
     ComparisonPage, ImagePage, ImageScanState, TagHistory, TagPolicies, VulnerabilityChanges,
@@ -22,8 +23,8 @@ use crate::{
     http::{
         error::HttpRefusal,
         header::{OCTET_STREAM, value},
-        oci::pulls,
-        response::{exact_body::ExactBody, render::response},
+        oci::{blob_body::RequestedBlob, pulls},
+        response::render::response,
         uri::percent::encode_query,
     },
     pull_rules::RuledRepository,
@@ -189,14 +190,18 @@ impl BrowserRequest<'_> {
             let html = zot_pages::trouble(&self.frame(), "Download refused", &text);
             return Ok(page(StatusCode::FORBIDDEN, html));
         }
-        let blob = self.finder.search.open_file(repository, &file.digest).await?;
-        let body = ExactBody::of(blob.stream, blob.size, self.call.outlet.clone());
+        let digest = &file.digest;
+        let (blob, check) =
+            DigestCheck::observe(digest, self.finder.search.open_file(repository, digest)).await;
+        let blob @ BlobBody { size, .. } = blob?;
+        let body =
+            RequestedBlob { call: self.call, cx: &cx, repository, digest }.whole(blob, check)?;
         let mut response = response(StatusCode::OK, body);
         let name = file.name.rsplit('/').next().unwrap_or(&file.name);
         let saved = format!("attachment; filename*=UTF-8''{}", encode_query(name));
         response.headers_mut().insert(header::CONTENT_TYPE, OCTET_STREAM);
         response.headers_mut().insert(header::CONTENT_DISPOSITION, value(saved));
-        response.headers_mut().insert(header::CONTENT_LENGTH, blob.size.into());
+        response.headers_mut().insert(header::CONTENT_LENGTH, size.into());
         Ok(response)
     }
 

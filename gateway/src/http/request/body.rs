@@ -13,17 +13,23 @@ use std::{
 
 use axum::{
     body::Body,
-    http::{header, request::Parts},
+    http::{Version, header, request::Parts},
 };
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _};
 use http_body::Body as _;
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::timeout};
 use zot_contract::{BoxError, RegistryError, UploadChunk};
 use zot_oci::ByteRange;
-use zot_runtime::progress::{MinimumPace, ProgressTimeout};
+use zot_runtime::{
+    fairness::{FairPermit, QueueFull, RequestFlow},
+    progress::{MinimumPace, ProgressTimeout},
+};
 
-use crate::http::{error::HttpRefusal, metrics};
+use crate::{
+    http::{error::HttpRefusal, metrics},
+    transfers::{SMALL_BYTES_MAX, TransferLimits, UploadPace},
+};
 
 /// The maximum number of bytes of an unwanted body that are read and dropped, so that the client
 /// reads the response. This is twice the usual limit of a manifest, so that a client whose manifest
@@ -35,6 +41,11 @@ const UNWANTED_TIME_MAX: Duration = Duration::from_secs(5);
 /// The lowest average pace over the time limit on progress, in bytes per second. A slower
 /// connection is cut. The slowest lines over which users push are ten times as fast.
 const BYTES_PER_SECOND_MIN: f64 = 100.0;
+
+/// The memory that an upload slot stands for, if a body is collected.
+const SLOT_BYTES: u64 = 1024 * 1024;
+/// The longest wait for an upload slot.
+const SLOT_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// The body of a request.
 pub(crate) struct RequestBody {
@@ -48,6 +59,8 @@ pub(crate) struct RequestBody {
     waited: BodyWaitTime,
     /// When the wait for the next piece began.
     waits_since: Option<Instant>,
+    /// Its pace, if it has an upload slot.
+    pace: Option<UploadPace>,
 }
 
 /// The time for which the client's body was waited for. Clones share it.
@@ -109,8 +122,35 @@ impl RequestBody {
             linger: (!ended).then(Handle::current),
             waited: BodyWaitTime((!ended).then(Arc::default)),
             waits_since: None,
+            pace: None,
             ended,
         }
+    }
+
+    /// Waits for the upload slots that the body needs. A handler either streams it, or collects up
+    /// to `collected_bytes_max` in memory.
+    pub(crate) async fn admit(
+        &mut self,
+        limits: &TransferLimits,
+        version: Version,
+        collected_bytes_max: Option<u64>,
+    ) -> Result<Option<FairPermit>, QueueFull> {
+        let units = match collected_bytes_max.map(|most| self.expected.unwrap_or(most).min(most)) {
+            _ if self.ended => return Ok(None),
+            Some(bytes) if bytes <= SMALL_BYTES_MAX as u64 => return Ok(None),
+            Some(bytes) => bytes.div_ceil(SLOT_BYTES) as usize,
+            None => 1,
+        };
+        let (slots, flow) = (&limits.uploads, RequestFlow::current());
+        self.pace = Some(UploadPace::new(slots.clone()));
+        if let Some(slot) = slots.try_acquire_for(flow, units) {
+            return Ok(Some(slot));
+        }
+        let full = QueueFull { resource: "uploads" };
+        let take_window = || limits.upload_windows.try_acquire_for(flow, 1).ok_or(full);
+        let _window = (version == Version::HTTP_2).then(take_window).transpose()?;
+        let slot = timeout(SLOT_WAIT_MAX, slots.acquire_for(flow, units)).await;
+        slot.unwrap_or(Err(full)).map(Some)
     }
 
     /// A handle that later reports whether the body was read.
@@ -190,7 +230,10 @@ impl Stream for RequestBody {
         self.continued.mark_sent();
         let Poll::Ready(next) = self.pieces.poll_next_unpin(cx) else {
             self.waits_since.get_or_insert_with(Instant::now);
-            return Poll::Pending;
+            let Some(pace) = &mut self.pace else { return Poll::Pending };
+            let slow = ready!(pace.poll_too_slow(cx));
+            self.ended = true;
+            return Poll::Ready(Some(Err(slow.into())));
         };
         if let Some(since) = self.waits_since.take() {
             self.waited.add(since.elapsed());
@@ -198,6 +241,9 @@ impl Stream for RequestBody {
         Poll::Ready(match next {
             Some(Ok(bytes)) => {
                 metrics::received(bytes.len());
+                if let Some(pace) = &mut self.pace {
+                    pace.received(bytes.len());
+                }
                 Some(self.counted(bytes))
             }
             Some(Err(error)) => {
@@ -238,7 +284,7 @@ impl Drop for RequestBody {
         if let Some(runtime) = self.linger.take() {
             let nothing = timed(Body::empty(), UNWANTED_TIME_MAX);
             let rest = std::mem::replace(&mut self.pieces, nothing);
-            runtime.spawn(tokio::time::timeout(UNWANTED_TIME_MAX, read_and_drop(rest)));
+            runtime.spawn(timeout(UNWANTED_TIME_MAX, read_and_drop(rest)));
         }
     }
 }

@@ -2,7 +2,6 @@
 
 pub(super) mod configured;
 pub(super) mod cors;
-pub(super) mod exact_body;
 pub(super) mod html;
 pub(super) mod protect;
 pub(super) mod render;

@@ -185,7 +185,8 @@ async fn a_slow_response_may_take_as_long_as_the_client_reads() {
         // anything.
         let (mut client, stream) = duplex(1024);
         let (stream, peer) = (ProgressIo::new(stream, SHORT), ClientPeer::plain(sandbox.address));
-        tokio::spawn(async move { connections.serve_stream(stream, peer, None).await });
+        let activity = connections.begin(peer.address);
+        tokio::spawn(async move { connections.serve_stream(stream, peer, None, activity).await });
         client
             .write_all(format!("GET /v2/a/blobs/{digest} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes())
             .await
@@ -225,8 +226,9 @@ async fn a_client_of_http2_answers_a_ping_after_the_bytes_before_it() {
     let connections = ConnectionHandler::new(gateway, None, &setup.server);
     let ((client, near), (far, server)) = (duplex(1024), duplex(1024));
     tokio::spawn(async move {
+        let peer = "192.0.2.1:5".parse().unwrap();
         connections
-            .serve_stream(server, ClientPeer::plain("192.0.2.1:5".parse().unwrap()), None)
+            .serve_stream(server, ClientPeer::plain(peer), None, connections.begin(peer))
             .await
     });
     let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
@@ -269,9 +271,12 @@ async fn connections_beyond_the_limit_wait_for_their_turn() {
     setup.server.connections_max = 1;
     let sandbox = GatewaySandbox::with(setup).await;
     let mut first = RawHttpConnection::connect(sandbox.address).await;
+    // An idle connection would be evicted.
+    first.send("PUT /v2/a/manifests/v1 HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n").await;
+    first.send("Content-Type: application/vnd.oci.image.manifest.v1+json\r\n").await;
+    first.send("Expect: 100-continue\r\n\r\n").await;
+    assert!(first.read_head().await.contains("100 continue"));
     let mut second = RawHttpConnection::connect(sandbox.address).await;
-    first.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n").await;
-    first.read_until("ok").await;
     second.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n").await;
     assert!(tokio::time::timeout(SHORT, second.read_head()).await.is_err());
     drop(first);

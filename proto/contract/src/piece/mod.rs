@@ -83,10 +83,15 @@ impl KernelBytes {
     /// # Errors
     /// Returns `UnexpectedEof` if a file is shorter than its part, and all other errors of reading.
     pub fn take(&mut self) -> io::Result<Bytes> {
-        let memory = Vec::with_capacity(
-            usize::try_from(self.length())
-                .map_or(TAKEN_BYTES_MAX, |length| length.min(TAKEN_BYTES_MAX)),
-        );
+        self.take_at_most(TAKEN_BYTES_MAX)
+    }
+
+    /// Reads up to `most` of the next bytes into memory.
+    ///
+    /// # Errors
+    /// Like [`Self::take`].
+    pub fn take_at_most(&mut self, most: usize) -> io::Result<Bytes> {
+        let memory = Vec::with_capacity(self.length().min(most as u64) as usize);
         match self {
             Self::File(part) => part.take(memory),
             Self::Pipe(part) => part.take(memory),

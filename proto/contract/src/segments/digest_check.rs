@@ -1,6 +1,7 @@
 //! Compares a blob with its digest while it is downloaded, once for all concurrent downloads.
 
 use std::{
+    cell::Cell,
     fmt, io,
     sync::{
         Arc, OnceLock,
@@ -16,6 +17,11 @@ use zot_oci::{Digest, DigestHasher};
 
 use super::PieceStream;
 use crate::{BlobPiece, KernelBytes};
+
+tokio::task_local! {
+    /// The check that was applied within [`DigestCheck::observe`].
+    static APPLIED: Cell<Option<Arc<DigestCheck>>>;
+}
 
 /// The check of one blob. The download that is furthest ahead hashes the next piece. The others
 /// pass their pieces on as they are, and none gets the last piece unless the digest matches.
@@ -73,6 +79,18 @@ impl DigestCheck {
         self.matches.get() == Some(&false)
     }
 
+    /// Runs a future that opens the blob with `digest`, and also returns the check that it applied
+    /// in this process. A caller that replaces the stream by ranges needs that very check: a later
+    /// one does not know whether the earlier bytes were right.
+    pub async fn observe<T>(
+        digest: &Digest,
+        open: impl Future<Output = T>,
+    ) -> (T, Option<Arc<Self>>) {
+        let observed = async { (open.await, APPLIED.with(Cell::take)) };
+        let (opened, check) = APPLIED.scope(Cell::new(None), observed).await;
+        (opened, check.filter(|check| check.digest == *digest))
+    }
+
     /// Checks the pieces of the whole blob. If the check fails, the stream ends with the error that
     /// `failed` returns.
     pub fn apply<E, F>(
@@ -84,10 +102,25 @@ impl DigestCheck {
         E: Send + 'static,
         F: Future<Output = E> + Send + 'static,
     {
+        APPLIED.try_with(|applied| applied.set(Some(Arc::clone(&self)))).ok();
+        self.apply_from(0, pieces, failed)
+    }
+
+    /// Like [`Self::apply`], for a download whose first `offset` bytes have passed this check.
+    pub fn apply_from<E, F>(
+        self: Arc<Self>,
+        offset: u64,
+        pieces: PieceStream<E>,
+        failed: impl FnOnce(DigestCheckError) -> F + Send + 'static,
+    ) -> PieceStream<E>
+    where
+        E: Send + 'static,
+        F: Future<Output = E> + Send + 'static,
+    {
         if self.matches.get() == Some(&true) {
             return pieces;
         }
-        let download = CheckedDownload { check: self, pieces, held: None, offset: 0 };
+        let download = CheckedDownload { check: self, pieces, held: None, offset };
         stream::try_unfold((download, failed), |(mut download, failed)| async move {
             let piece = match download.held.take() {
                 Some(held) => BlobPiece::Held(held),
@@ -144,7 +177,9 @@ impl DigestCheck {
         let mut state = self.hasher.lock();
         let (known, end) = (self.hashed.load(Ordering::Acquire), offset + bytes.len() as u64);
         // A download never passes a byte that is not hashed, so `offset` is at most `known`.
-        let Some(hasher) = state.as_mut().filter(|_| end > known) else { return Ok(()) };
+        let Some(hasher) = state.as_mut().filter(|_| (offset..end).contains(&known)) else {
+            return Ok(());
+        };
         hasher.update(&bytes[(known - offset) as usize..]);
         if end >= self.size {
             self.matches

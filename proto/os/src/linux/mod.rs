@@ -35,6 +35,17 @@ sockopt_impl!(
     usize
 );
 
+sockopt_impl!(
+    /// How many unsent bytes a socket accepts. Bytes in flight do not count.
+    UnsentLowWater,
+    SetOnly,
+    libc::IPPROTO_TCP,
+    libc::TCP_NOTSENT_LOWAT,
+    usize
+);
+
+const UNSENT_BYTES_MAX: usize = 256 * 1024;
+
 #[derive(Debug)]
 pub(crate) struct Linux;
 
@@ -85,6 +96,10 @@ impl Os for Linux {
 
     fn set_receive_low_water(&self, socket: BorrowedFd<'_>, bytes: usize) -> bool {
         setsockopt(&socket, ReceiveLowWater, &bytes).is_ok()
+    }
+
+    fn limit_unsent_bytes(&self, socket: BorrowedFd<'_>) {
+        setsockopt(&socket, UnsentLowWater, &UNSENT_BYTES_MAX).ok();
     }
 
     fn short_path(&self, directory: &Path) -> io::Result<ShortPath> {

@@ -85,6 +85,8 @@ impl Os for Portable {
         false
     }
 
+    fn limit_unsent_bytes(&self, _socket: BorrowedFd<'_>) {}
+
     fn short_path(&self, directory: &Path) -> io::Result<ShortPath> {
         link::short_path(directory)
     }

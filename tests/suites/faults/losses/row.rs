@@ -47,6 +47,10 @@ pub(super) async fn row(loss: Loss, expected: [Expected; 5], clean_up: CleanUp) 
     let mut cluster = builder
         .set("/http/accessControl", json!({"repositories": {"**": {"anonymousPolicy": ACTIONS}}}))
         .prepare();
+    if is_full_run() {
+        // The table shows the default.
+        cluster.set("/http/limits/outageWait", "20s");
+    }
     if there.is_some() {
         let directory = cluster.directory().join("downloads");
         cluster.set("/extensions/sync", json!({"downloadDir": directory, "registries": [{"urls": [upstream], "onDemand": true}]}));

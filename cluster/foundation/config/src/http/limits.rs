@@ -17,8 +17,17 @@ section! {
         /// Maximum entries in one result page of tags or repositories, at most 10,000; a larger `n`
         /// is served in pages of this size.
         "pageEntriesMax" => page_entries_max: usize = PAGE_ENTRIES_MAX;
-        /// Maximum number of open connections; further ones wait to be accepted.
+        /// Maximum number of open connections; a further one replaces an unused one of the
+        /// largest tenant.
         "connectionsMax" => connections_max: usize = 8192;
+        /// Maximum number of downloads that have buffers at a time; further ones take turns.
+        "downloadsMax" => downloads_max: usize = 256;
+        /// Maximum number of uploads that are received at a time; further ones wait.
+        "uploadsMax" => uploads_max: usize = 512;
+        /// How long a pull waits for a node, database or bucket to come back before it gets 503.
+        "outageWait" => outage_wait: Duration = Duration::from_secs(20);
+        /// The same for repositories of an upstream, to which clients can fall back.
+        "upstreamOutageWait" => upstream_outage_wait: Duration = Duration::ZERO;
         /// Timeout for reading all headers of a request.
         "headerReadTimeout" => header_read_timeout: Duration = Duration::from_secs(10);
         /// How long an idle connection is kept for the next request.
@@ -34,6 +43,8 @@ impl HttpLimits {
             ("manifestBytesMax", self.manifest_bytes_max == 0),
             ("pageEntriesMax", self.page_entries_max == 0),
             ("connectionsMax", self.connections_max == 0),
+            ("downloadsMax", self.downloads_max == 0),
+            ("uploadsMax", self.uploads_max == 0),
             ("headerReadTimeout", self.header_read_timeout.is_zero()),
             ("keepAliveTimeout", self.keep_alive_timeout.is_zero()),
         ];

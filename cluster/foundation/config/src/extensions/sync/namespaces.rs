@@ -53,6 +53,16 @@ impl UpstreamNamespaces {
         is_known.then_some(host)
     }
 
+    /// Returns whether a repository of this registry has the content of an upstream.
+    pub fn covers(&self, here: &str) -> bool {
+        let by_wildcard = HostPattern::host_of(here).zip(here.split_once('/'));
+        self.named.iter().any(|(_, names)| names.there(here).is_some())
+            || by_wildcard.is_some_and(|(host, (_, below))| {
+                let mut matching = self.wildcards.iter().filter(|(hosts, _)| hosts.matches(&host));
+                matching.any(|(_, names)| names.there(below).is_some())
+            })
+    }
+
     /// Returns the name here of the repository that a registry calls `there`.
     ///
     /// Returns nothing if there is no such registry, or if `there` is a name of this registry
