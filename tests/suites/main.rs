@@ -68,6 +68,8 @@ mod scans;
 mod scrub;
 mod search;
 mod second_writer;
+mod short_outages;
+mod stalled_clients;
 mod start;
 mod stopping;
 mod stores;

@@ -14,6 +14,7 @@ mod daemon;
 mod docker;
 mod docker_tls;
 mod everyday_pages;
+mod floods;
 mod helm;
 mod immutable_tags;
 mod large;
