@@ -61,6 +61,11 @@ impl GatewayOptions {
             layer_urls: http.layer_urls.filter().map(Arc::new),
             manifest_bytes_max: http.limits.manifest_bytes_max,
             page_entries_max: http.limits.page_entries_max,
+            connections_max: http.limits.connections_max,
+            downloads_max: http.limits.downloads_max,
+            uploads_max: http.limits.uploads_max,
+            outage_wait: http.limits.outage_wait,
+            upstream_outage_wait: http.limits.upstream_outage_wait,
             body_progress: limit(http.read_timeout),
             early_requests_wait: config
                 .storage
@@ -68,6 +73,7 @@ impl GatewayOptions {
                 .handover_timeout
                 .clamp(Self::default().early_requests_wait, HANDOVER_WAIT_MAX),
             trusted_proxies: http.trusted_proxies.clone(),
+            weights: http.weights.clone(),
             external_url: http.external_url.clone(),
             metrics: config.extensions.metrics.clone().filter(|metrics| metrics.enable),
             management: management(http),

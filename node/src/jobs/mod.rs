@@ -14,6 +14,7 @@ use tokio::{sync::watch, time::sleep};
 use zot_config::Config;
 use zot_maintenance::Sweeper;
 use zot_runtime::{
+    fairness::RequestFlow,
     schedule::{
         BoxError, Job, JobContext, JobReport, JobScope, JobTiming, ProcessRoles, Scheduler,
     },
@@ -48,11 +49,15 @@ pub(crate) fn start(
     for store in node.stores() {
         let (layouts, stop) = (store.engine.layouts.clone(), tasks.stop());
         tasks.spawn("project-image-layouts", async move {
-            stop.run_until_cancelled(layouts.keep_projecting()).await;
+            stop.run_until_cancelled(RequestFlow::BACKGROUND.scope(layouts.keep_projecting()))
+                .await;
         });
         let (engine, stop) = (store.engine.clone(), tasks.stop());
         tasks.spawn("save-pull-statistics", async move {
-            stop.run_until_cancelled(engine.pulls.keep_saving_pulls()).await;
+            stop.run_until_cancelled(
+                RequestFlow::BACKGROUND.scope(engine.pulls.keep_saving_pulls()),
+            )
+            .await;
         });
         let (record, stop) = (store.engine.in_use_record(), tasks.stop());
         tasks.spawn("sync-content", async move {
@@ -61,13 +66,13 @@ pub(crate) fn start(
         if let Some(holder) = store.holder.clone() {
             let stop = tasks.stop();
             tasks.spawn("hold-bucket", async move {
-                stop.run_until_cancelled(holder.keep()).await;
+                stop.run_until_cancelled(RequestFlow::EXEMPT.scope(holder.keep())).await;
             });
         }
         if let Some(object) = store.identity_object.clone() {
             let stop = tasks.stop();
             tasks.spawn("keep-store-record", async move {
-                stop.run_until_cancelled(object.keep()).await;
+                stop.run_until_cancelled(RequestFlow::EXEMPT.scope(object.keep())).await;
             });
         }
         if let Some(guard) = store.writer_guard.clone() {

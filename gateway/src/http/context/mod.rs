@@ -20,11 +20,12 @@ use super::{
     access::{client_rights::ClientRights, project_service::project_service},
     error::HttpRefusal,
     outages::DatabaseOutages,
+    tenants::consumers::RecentConsumers,
     uri::query::QueryParameters,
 };
 use crate::{
     StorageOverviewSource, pull_rules::PullRuleJudge, signature_verifier::ImageSignatureVerifier,
-    zero_copy_queue::ZeroCopyQueue,
+    transfers::TransferLimits, zero_copy_queue::ZeroCopyQueue,
 };
 
 pub(crate) use self::brand_logo::BrandLogo;
@@ -47,6 +48,8 @@ pub(crate) struct HandlerContext<'a> {
     pub(crate) pull_rules: &'a PullRuleJudge,
     /// The repositories whose database is unreachable.
     pub(crate) outages: &'a DatabaseOutages,
+    /// The recent usage of clients, if it is counted.
+    pub(crate) consumers: Option<&'a RecentConsumers>,
     /// Describes the processes that store images.
     pub(crate) storage_overview: &'a StorageOverviewSource,
     /// Executes administrative operations.
@@ -59,6 +62,8 @@ pub(crate) struct HandlerContext<'a> {
     pub(crate) permit: &'a ClientRights<'a>,
     /// The context for calls of the registry.
     pub(crate) cx: &'a CallContext,
+    /// The resources that downloads share.
+    pub(crate) transfers: &'a Arc<TransferLimits>,
     /// Sends bytes past this process's memory, if the connection can.
     pub(crate) outlet: Option<ZeroCopyQueue>,
     /// The request's head.

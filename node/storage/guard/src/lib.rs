@@ -49,7 +49,7 @@ use tokio::{
 };
 use zot_macros::boxed;
 use zot_ports::writers::{SoleWriter, WriterConflict};
-use zot_runtime::tasks::spawn;
+use zot_runtime::{fairness::RequestFlow, tasks::spawn};
 use zot_storage::{Error, Result};
 
 use member::StoreWriter;
@@ -134,7 +134,7 @@ struct HeartbeatTask(AbortHandle);
 
 impl HeartbeatTask {
     fn spawn(task: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(spawn(task).abort_handle())
+        Self(spawn(RequestFlow::EXEMPT.scope(task)).abort_handle())
     }
 }
 

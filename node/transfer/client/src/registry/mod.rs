@@ -8,13 +8,11 @@ mod repository;
 use std::{path::Path, sync::Arc, time::Duration};
 
 use reqwest::Response;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 use url::Url;
 use zot_config::extensions::SyncRegistry;
 use zot_oci::RepositoryName;
+use zot_runtime::fairness::{FairLimits, FairSemaphore};
 
 pub use self::repository::RemoteRepository;
 pub(crate) use self::repository::{BlobSender, MANIFEST_BYTES_MAX, SCHEMA_1, read_manifest};
@@ -36,7 +34,7 @@ use crate::{
 /// How often an interrupted download of a blob is resumed, unless `maxRetries` sets it.
 const RESUMPTIONS_MAX: u32 = 5;
 /// The most concurrent downloads of blobs from a registry, unless `reqConcurrent` sets it.
-const DOWNLOADS_MAX: u32 = 16;
+const DOWNLOADS_MAX: usize = 16;
 /// The most concurrent downloads that go to a single client each. Servers allow about a hundred
 /// requests on a connection. Further ones, also for manifests, would wait until they fail.
 const PASSING_MAX: usize = 64;
@@ -64,10 +62,15 @@ pub struct RegistryClient {
     pub(crate) resumptions_max: u32,
     /// The longest wait for the start of a blob.
     blob_timeout: Duration,
-    downloads: Semaphore,
+    downloads: FairSemaphore,
     /// Turns for downloads that go to a single client each, which may be slow.
-    pub(crate) passing: Semaphore,
+    pub(crate) passing: FairSemaphore,
     completed_referrers: CompletedReferrers,
+}
+
+/// Adds a reserve for small tenants. It is never lent, because a download may take minutes.
+fn with_reserve(downloads: usize) -> FairLimits {
+    FairLimits::new(downloads + downloads / 8).reserving(downloads / 8)
 }
 
 impl RegistryClient {
@@ -104,8 +107,10 @@ impl RegistryClient {
             };
             hosts.push(RegistryHost::new(config, &api_url(url), mirrored, credentials)?);
         }
-        let downloads = usize::try_from(config.concurrent_requests.unwrap_or(DOWNLOADS_MAX))
-            .unwrap_or(Semaphore::MAX_PERMITS);
+        let downloads = match config.concurrent_requests {
+            Some(limit) => FairLimits::new(limit as usize),
+            None => with_reserve(DOWNLOADS_MAX),
+        };
         Ok(Self {
             name: registry,
             hosts,
@@ -115,8 +120,8 @@ impl RegistryClient {
             wildcard: config.wildcard().map(str::to_owned),
             resumptions_max: config.max_retries.unwrap_or(RESUMPTIONS_MAX),
             blob_timeout: config.response_header_timeout,
-            downloads: Semaphore::new(downloads.min(Semaphore::MAX_PERMITS)),
-            passing: Semaphore::new(PASSING_MAX),
+            downloads: FairSemaphore::new("upstream_downloads", downloads),
+            passing: FairSemaphore::new("upstream_downloads", with_reserve(PASSING_MAX)),
             completed_referrers: CompletedReferrers::default(),
         })
     }
