@@ -16,7 +16,7 @@ use zot_runtime::fairness::{FlowClass, RequestFlow};
 use super::{
     ClusterRegistry,
     members::{MemberBackend, MemberHealth},
-    read_window::{ReadWindow, run_counted},
+    read_window::ReadWindow,
     unavailable,
 };
 
@@ -105,7 +105,8 @@ impl ClusterRegistry {
         let begun = Instant::now();
         let moved = loop {
             let mut candidates = self.candidates_for(cx, &placement, about, act)?;
-            let window = candidates.first().filter(|_| is_counted).map(|it| &it.backend.reads);
+            let first = candidates.first().filter(|_| is_counted).map(|it| Arc::clone(&it.backend));
+            let window = first.as_ref().map(|backend| &backend.reads);
             let mut permit = window.and_then(ReadWindow::try_enter);
             if let Some(window) = window.filter(|_| permit.is_none()) {
                 permit = Some(window.enter().await?);
@@ -114,7 +115,11 @@ impl ClusterRegistry {
                 candidates = self.candidates_for(cx, &placement, about, act)?;
             }
             let trying = pin!(self.try_candidates(&placement, cx, candidates, act, call));
-            match run_counted(permit, trying).await {
+            let response = match window.zip(permit) {
+                Some((window, permit)) => window.run(permit, trying).await,
+                None => trying.await,
+            };
+            match response {
                 Err(RegistryError::Moved { view })
                     if view < placement.view().number && begun.elapsed() < NEWS_WITHIN =>
                 {

@@ -99,7 +99,8 @@ proptest! {
                 }
             }
             prop_assert!(permits.iter().map(FairPermit::units).sum::<usize>() <= 6);
-            prop_assert!(semaphore.waiting() <= if semaphore.used() < 3 { 0 } else { 8 });
+            prop_assert!(semaphore.waiting() <= 8);
+prop_assert!(semaphore.waiting() == 0 || semaphore.used() >= 3);
         }
         drop((permits, waiters));
         prop_assert_eq!((semaphore.used(), semaphore.waiting()), (0, 0));
