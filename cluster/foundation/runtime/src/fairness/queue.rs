@@ -201,7 +201,7 @@ impl<K: QueueKey, Q: WaiterQueue> WaiterQueue for TurnQueues<K, Q> {
             if self.turns.keys().next().is_none_or(|next| queue.turn < *next) {
                 self.clock = self.clock.max(queue.turn.due);
             }
-            queue.since = self.clock.max(queue.turn.due);
+            queue.since = queue.turn.due;
             queue.turn.was_served = true;
         }
         self.schedule(key, queue);
