@@ -11,7 +11,8 @@ use zot_projects::{
 use crate::{error::ProjectError, file_settings::FileSettings};
 
 /// The actions that change nothing.
-const VIEWING: [ProjectAction; 2] = [ProjectAction::ViewSettings, ProjectAction::ViewAuditLog];
+const VIEWING: [ProjectAction; 3] =
+    [ProjectAction::ViewSettings, ProjectAction::ViewAuditLog, ProjectAction::ViewWorkloads];
 
 /// The sender of a request.
 #[derive(Debug, Clone)]
@@ -160,7 +161,10 @@ impl CallerRights<'_> {
 
     /// Whether the caller sees members, robots and policies. Nobody can manage them without that.
     pub(crate) fn sees_settings(&self) -> bool {
-        let shows = |it: ProjectAction| !it.is_on_repository() && it != ProjectAction::ViewAuditLog;
+        let shows = |it: ProjectAction| {
+            !it.is_on_repository()
+                && !matches!(it, ProjectAction::ViewAuditLog | ProjectAction::ViewWorkloads)
+        };
         self.actions().iter().any(shows)
     }
 

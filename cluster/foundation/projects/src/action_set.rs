@@ -45,13 +45,19 @@ impl ProjectActions {
     }
 
     /// The actions that a holder of this set may give to others. Those who may remove a pull policy
-    /// may also exempt somebody from it.
+    /// may also exempt somebody from it, and likewise for retention. The built-in roles with the audit
+    /// log also show workloads, and a custom role that covers the rest of one can grant it.
     #[must_use]
     pub fn grantable(self) -> Self {
-        if self.contains(ProjectAction::ManagePullPolicies) {
-            return self | Self::of(&[ProjectAction::ReadUnsigned, ProjectAction::ReadVulnerable]);
-        }
-        self
+        use ProjectAction as A;
+        let implied = [
+            (A::ManagePullPolicies, A::ReadUnsigned),
+            (A::ManagePullPolicies, A::ReadVulnerable),
+            (A::ManageRetention, A::ReportUse),
+            (A::ViewAuditLog, A::ViewWorkloads),
+        ];
+        let implied = implied.into_iter().filter(|(held, _)| self.contains(*held));
+        self | implied.map(|(_, action)| action).collect()
     }
 
     /// The actions, in the order of their declaration.

@@ -36,7 +36,7 @@ impl AccessScope {
 
 /// A set of actions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ActionSet(u8);
+pub struct ActionSet(u16);
 
 impl ActionSet {
     /// All actions on content. `detectManifestCollision` is none: it only restricts deletions. The
@@ -64,7 +64,7 @@ impl ActionSet {
         Self(self.0 | other.0)
     }
 
-    fn bit(action: RepositoryAction) -> u8 {
+    fn bit(action: RepositoryAction) -> u16 {
         match action {
             RepositoryAction::Read => 1,
             RepositoryAction::Create => 2,
@@ -73,6 +73,8 @@ impl ActionSet {
             RepositoryAction::DetectManifestCollision => 16,
             RepositoryAction::ReadUnsigned => 32,
             RepositoryAction::ReadVulnerable => 64,
+            RepositoryAction::ReportUse => 128,
+            RepositoryAction::ViewWorkloads => 256,
         }
     }
 }

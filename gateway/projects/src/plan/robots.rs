@@ -247,7 +247,10 @@ impl<'a> ChangePlan<'a> {
     }
 
     fn has_owner_actions(&self, rights: &CallerRights<'_>) -> bool {
-        rights.actions().contains_all(self.role_actions(ProjectRole::OWNER).unwrap_or_default())
+        rights
+            .actions()
+            .grantable()
+            .contains_all(self.role_actions(ProjectRole::OWNER).unwrap_or_default())
     }
 
     fn require_permissions_of(

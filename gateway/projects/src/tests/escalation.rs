@@ -66,6 +66,12 @@ fn grantable(snapshot: &ProjectSnapshot, name: &str) -> Permissions {
         if all.contains(&(project, "", A::ManagePullPolicies)) {
             all.extend(REPOSITORIES.map(|place| (project, place, A::ReadUnsigned)));
         }
+        if all.contains(&(project, "", A::ManageRetention)) {
+            all.extend(REPOSITORIES.map(|place| (project, place, A::ReportUse)));
+        }
+        if all.contains(&(project, "", A::ViewAuditLog)) {
+            all.insert((project, "", A::ViewWorkloads));
+        }
     }
     all
 }

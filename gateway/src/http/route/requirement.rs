@@ -238,6 +238,8 @@ impl fmt::Display for TokenActions {
                 RepositoryAction::Read
                 | RepositoryAction::ReadUnsigned
                 | RepositoryAction::ReadVulnerable
+                | RepositoryAction::ReportUse
+                | RepositoryAction::ViewWorkloads
                 | RepositoryAction::DetectManifestCollision,
             )
             | None => &["pull"],

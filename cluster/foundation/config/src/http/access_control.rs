@@ -32,6 +32,10 @@ words! {
         "readUnsigned" => ReadUnsigned,
         /// Pulling images whose vulnerabilities forbid it to others.
         "readVulnerable" => ReadVulnerable,
+        /// Reporting images as in use, which protects them and can pause retention.
+        "reportUse" => ReportUse,
+        /// Seeing the names of the workloads that use an image.
+        "viewWorkloads" => ViewWorkloads,
     }
 }
 
@@ -137,6 +141,7 @@ impl AccessControl {
             let path = path.key("repositories").entry(glob);
             pattern::check_repositories(glob, PatternUse::AccessRule, &path, report);
             policies.check_placeholders(glob, &path, report);
+            policies.check_reporters(glob, &path, report);
             policies.rules_as_written().check(&path, report);
             for (index, policy) in policies.policies.iter().enumerate() {
                 let path = path.key("policies").index(index);
@@ -232,6 +237,27 @@ impl RepositoryPolicies {
         }
     }
 
+    /// A source outlives its requests, so its repositories must follow from names and patterns.
+    fn check_reporters(&self, glob: &str, path: &KeyPath, report: &ConfigReport) {
+        let reports = |actions: &[RepositoryAction]| actions.contains(&RepositoryAction::ReportUse);
+        for (key, actions) in
+            [("defaultPolicy", &self.default_policy), ("anonymousPolicy", &self.anonymous_policy)]
+        {
+            if reports(actions) {
+                let message = "`reportUse` would let everybody pause retention: grant it to users or groups in `policies`";
+                report.problem(&path.key(key), message);
+            }
+        }
+        let glob = glob.to_lowercase();
+        if placeholder::strip(&glob) != glob && self.policies.iter().any(|it| reports(&it.actions))
+        {
+            report.problem(
+                path,
+                "`reportUse` needs a pattern without a placeholder, such as `home/**`",
+            );
+        }
+    }
+
     fn rules_as_written(&self) -> PullRules {
         PullRules {
             require_signature: self.require_signature,
@@ -292,6 +318,10 @@ impl AccessPolicyConfig {
                     "has no effect: placeholders work only in patterns; use `defaultPolicy` of a pattern with one",
                 );
             }
+        }
+        if !self.conditions.is_empty() && self.actions.contains(&RepositoryAction::ReportUse) {
+            let message = "cannot limit `reportUse`, which also applies between requests: grant it in a policy without conditions";
+            report.problem(&path.key("conditions"), message);
         }
         for (index, condition) in self.conditions.iter().enumerate() {
             if condition.expression.is_empty() {

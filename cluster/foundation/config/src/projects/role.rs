@@ -21,10 +21,14 @@ words! {
         "readUnsigned" => ReadUnsigned,
         /// Pulling images whose vulnerabilities the project forbids.
         "readVulnerable" => ReadVulnerable,
+        /// Reporting images as in use, which protects them and can pause retention.
+        "reportUse" => ReportUse,
         /// Seeing members, robots, policies and webhooks, without secrets.
         "viewSettings" => ViewSettings,
         /// Reading the project's audit log.
         "viewAuditLog" => ViewAuditLog,
+        /// Seeing the names of the workloads that use the project's images.
+        "viewWorkloads" => ViewWorkloads,
         /// Adding, changing and removing members.
         "manageMembers" => ManageMembers,
         /// Creating, changing and deleting robots, and rotating their secrets.
@@ -44,15 +48,17 @@ words! {
 
 impl ProjectAction {
     /// All actions.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::Read,
         Self::Create,
         Self::Update,
         Self::Delete,
         Self::ReadUnsigned,
         Self::ReadVulnerable,
+        Self::ReportUse,
         Self::ViewSettings,
         Self::ViewAuditLog,
+        Self::ViewWorkloads,
         Self::ManageMembers,
         Self::ManageRobots,
         Self::ManageRetention,
@@ -65,7 +71,7 @@ impl ProjectAction {
     /// Whether the action concerns a repository. The others concern the whole project.
     #[must_use]
     pub fn is_on_repository(self) -> bool {
-        self <= Self::ReadVulnerable
+        self <= Self::ReportUse
     }
 }
 
@@ -95,8 +101,13 @@ impl ProjectRole {
             Self { name: name.to_owned(), description: description.to_owned(), actions }
         };
         let developer: &[A] = &[A::Read, A::Create, A::Update, A::ViewSettings];
-        let maintainer: &[A] =
-            &[A::Delete, A::ViewAuditLog, A::ManageRetention, A::ManageImmutableTags];
+        let maintainer: &[A] = &[
+            A::Delete,
+            A::ViewAuditLog,
+            A::ViewWorkloads,
+            A::ManageRetention,
+            A::ManageImmutableTags,
+        ];
         let owner: &[A] = &[
             A::ManageMembers,
             A::ManageRobots,
@@ -109,7 +120,7 @@ impl ProjectRole {
             role(
                 "auditor",
                 "Sees everything and changes nothing",
-                &[&[A::Read, A::ViewSettings, A::ViewAuditLog]],
+                &[&[A::Read, A::ViewSettings, A::ViewAuditLog, A::ViewWorkloads]],
             ),
             role("developer", "Pulls and pushes images", &[developer]),
             role(

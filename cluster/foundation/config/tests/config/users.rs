@@ -329,7 +329,7 @@ fn actions_and_patterns_are_checked() {
     only_problem(
         &access(r#"{"**": {"policies": [{"users": ["u"], "actions": ["read", "push"]}]}}"#),
         r#"http.accessControl.repositories["**"].policies[0].actions[1]"#,
-        "expected one of `read` `create` `update` `delete` `detectManifestCollision` `readUnsigned` `readVulnerable`, found the string \"push\"",
+        "expected one of `read` `create` `update` `delete` `detectManifestCollision` `readUnsigned` `readVulnerable` `reportUse` `viewWorkloads`, found the string \"push\"",
     );
     only_problem(
         &access(r#"{"[a": {}}"#),

@@ -54,6 +54,8 @@ impl AccessPolicy {
             RepositoryAction::Create => ProjectAction::Create,
             RepositoryAction::Update => ProjectAction::Update,
             RepositoryAction::Delete => ProjectAction::Delete,
+            RepositoryAction::ReportUse => ProjectAction::ReportUse,
+            RepositoryAction::ViewWorkloads => ProjectAction::ViewWorkloads,
             // No project exempts anybody from the pull policies of the file.
             RepositoryAction::ReadUnsigned | RepositoryAction::ReadVulnerable => {
                 return rules.grant(who, wish, Some(project.name()), holds);
