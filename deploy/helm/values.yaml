@@ -242,3 +242,32 @@ cluster:
 
   # Lets only gateways and nodes reach the internal plane.
   networkPolicy: true
+
+# A CronJob that reports which images this Kubernetes cluster uses, so that the registry keeps them: docs/guides/images-in-use.md.
+reporter:
+  enabled: false
+  # Installs no registry, for the clusters that only pull from one.
+  only: false
+  # The registry's URL.
+  registry: ""
+  # The name of this Kubernetes cluster. Each needs its own.
+  source: ""
+  # The robot, such as robot+team-a+prod. It logs in with a token of the service account NAME-reporter.
+  login: ""
+  # The audience of that token; `registry` if empty.
+  audience: ""
+  # Or a Secret with the key `password`, if the registry cannot reach this cluster's token issuer.
+  passwordSecret: ""
+  # A Secret with `ca.crt`, if the registry's CA is private.
+  caSecret: ""
+  schedule: "*/5 * * * *"
+  # Reads only these namespaces, with a Role in each in place of a ClusterRole.
+  namespaces: []
+  # More resources with pod templates, such as argoproj.io/v1alpha1/rollouts.
+  customResources: []
+  extraArgs: []
+  env: []
+  podAnnotations: {}
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 512Mi}

@@ -19,7 +19,7 @@ pub(crate) struct TargetArguments {
     #[arg(
         value_name = "CONFIG",
         required = true,
-        conflicts_with_all = ["registry", "login", "password_stdin", "ca_file"]
+        conflicts_with_all = ["registry", "login", "password_stdin", "password_file", "ca_file"]
     )]
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub(crate) fn is_remote(arguments: &[OsString], has_registry_variable: bool) -> 
     }
     let mut others = words
         .windows(2)
-        .filter(|pair| pair[0] != "--ca-file" && pair[0] != "--bundle")
+        .filter(|pair| !["--ca-file", "--password-file", "--bundle"].contains(&&*pair[0]))
         .map(|pair| &*pair[1])
         .filter(|word| !word.starts_with("--bundle="));
     if words.iter().any(|word| word == "--registry" || word.starts_with("--registry=")) {

@@ -64,3 +64,13 @@ app.kubernetes.io/name: {{ include "zot.fullname" . }}-gateway
 {{- define "zot.clientScheme" -}}
 {{ if and .Values.cluster.enabled (dig "http" "tls" "" .Values.cluster.config) }}HTTPS{{ else }}{{ .Values.httpGet.scheme }}{{ end }}
 {{- end }}
+
+{{/* The name of a CronJob has at most 52 characters. */}}
+{{- define "zot.reporterName" -}}
+{{ include "zot.fullname" . | trunc 43 | trimSuffix "-" }}-reporter
+{{- end }}
+
+{{/* Not empty if the release has no registry. After `--reuse-values`, `reporter` may be absent. */}}
+{{- define "zot.onlyReports" -}}
+{{ if (.Values.reporter).only }}true{{ end }}
+{{- end }}

@@ -1,4 +1,4 @@
-{{- if not .Values.cluster.enabled }}
+{{- if not (or .Values.cluster.enabled (include "zot.onlyReports" .)) }}
 apiVersion: apps/v1
 kind: {{ .Values.persistence | ternary "StatefulSet" "Deployment" }}
 metadata:

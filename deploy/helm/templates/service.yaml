@@ -1,3 +1,4 @@
+{{- if not (include "zot.onlyReports" .) }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,4 +43,5 @@ spec:
   selector: {{- include "zot.selector" . | nindent 4 }}
   ports:
     - {name: zot, port: {{ .Values.serviceHeadless.port }}, targetPort: zot}
+{{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if and .Values.serviceAccount.create (not .Values.cluster.enabled) }}
+{{- if and .Values.serviceAccount.create (not .Values.cluster.enabled) (not (include "zot.onlyReports" .)) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

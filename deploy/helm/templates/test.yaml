@@ -1,3 +1,4 @@
+{{- if not (include "zot.onlyReports" .) }}
 apiVersion: v1
 kind: Pod
 metadata:
@@ -19,3 +20,4 @@ spec:
       {{- $scheme := include "zot.clientScheme" . | lower }}
       command: [wget, -q, -O, "-", --no-check-certificate, "{{ $scheme }}://{{ include "zot.fullname" . }}:{{ .Values.service.port }}/readyz"]
       securityContext: {{- include "zot.containerSecurity" . | nindent 8 }}
+{{- end }}

@@ -18,7 +18,7 @@ use libfuzzer_sys::fuzz_target;
 type FuzzTarget = fn(&[u8]);
 
 /// The targets by their names. Each has a directory of inputs to begin with in `seeds/`.
-const TARGETS: [(&str, FuzzTarget); 18] = [
+const TARGETS: [(&str, FuzzTarget); 19] = [
     ("answers", neighbours::answer),
     ("archives", images::archive),
     ("claims", neighbours::claim),
@@ -26,6 +26,7 @@ const TARGETS: [(&str, FuzzTarget); 18] = [
     ("distribution-settings", distribution::settings),
     ("distribution-trees", distribution::tree),
     ("graphql", graphql::query),
+    ("image-lists", zot_project_commands::fuzz_image_lists),
     ("lane-answers", lanes::answers),
     ("lane-requests", lanes::requests),
     ("layers", images::layer),

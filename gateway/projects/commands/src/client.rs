@@ -43,6 +43,10 @@ pub struct ConnectionArguments {
     /// Read the password, API key or secret from standard input instead of `$ZOT_PASSWORD`.
     #[arg(long, global = true, help_heading = "Registry")]
     password_stdin: bool,
+    /// Read it from a file instead, such as a service account token.
+    #[arg(long, global = true, help_heading = "Registry", value_name = "FILE")]
+    #[arg(conflicts_with = "password_stdin")]
+    password_file: Option<PathBuf>,
     /// A PEM file with a CA to trust in addition to those of the system.
     #[arg(long, global = true, help_heading = "Registry", value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -54,7 +58,7 @@ pub struct ConnectionArguments {
 /// A client of one registry.
 #[derive(Debug)]
 pub struct ApiClient {
-    runtime: Runtime,
+    pub(crate) runtime: Runtime,
     http: reqwest::Client,
     /// The URL of the registry, without a slash at its end.
     pub base: String,
@@ -198,7 +202,7 @@ impl ApiCall<'_> {
     }
 }
 
-async fn receive(request: reqwest::RequestBuilder) -> anyhow::Result<(StatusCode, Vec<u8>)> {
+pub(crate) async fn receive(request: reqwest::RequestBuilder) -> anyhow::Result<(StatusCode, Vec<u8>)> {
     let (mut response, mut body) =
         (request.send().await.map_err(|it| it.without_url())?, Vec::new());
     while let Some(chunk) = response.chunk().await? {
@@ -231,6 +235,10 @@ fn authorization(
 ) -> anyhow::Result<Option<String>> {
     let password = if arguments.password_stdin {
         let text = io::read_to_string(io::stdin()).context("read the password")?;
+        Some(text.trim_end_matches(['\r', '\n']).to_owned())
+    } else if let Some(file) = &arguments.password_file {
+        let text = fs::read_to_string(file);
+        let text = text.with_context(|| format!("read the password in {}", file.display()))?;
         Some(text.trim_end_matches(['\r', '\n']).to_owned())
     } else {
         variables.password.as_ref().map(|password| password.reveal().to_owned())

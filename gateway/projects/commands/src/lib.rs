@@ -5,6 +5,7 @@ mod apply;
 mod audit;
 mod client;
 mod confirm;
+mod in_use;
 mod member;
 mod operation;
 mod project;
@@ -21,6 +22,7 @@ use clap::Subcommand;
 use zot_process::output;
 
 pub use crate::client::{ApiClient, ConnectionArguments};
+pub use crate::in_use::fuzz_image_lists;
 use crate::report::{CommandReport, print_warnings};
 
 /// The commands that manage a running registry.
@@ -89,6 +91,15 @@ pub enum ManagementCommand {
         #[command(flatten)]
         connection: ConnectionArguments,
     },
+    /// Report which images are in use, so that they are kept, and show where they run.
+    InUse {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: in_use::InUseCommand,
+        /// The registry and the login.
+        #[command(flatten)]
+        connection: ConnectionArguments,
+    },
     /// Show the changes to projects, members, robots and roles, the newest first.
     Audit {
         /// The command's own arguments.
@@ -116,6 +127,7 @@ impl ManagementCommand {
             Self::Role { command, connection } => (command, connection),
             Self::Webhook { command, connection } => (command, connection),
             Self::Sink { command, connection } => (command, connection),
+            Self::InUse { command, connection } => (command, connection),
             Self::Audit { arguments, connection } => (arguments, connection),
         };
         match execute(command, connection) {
