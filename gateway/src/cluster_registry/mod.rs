@@ -39,6 +39,7 @@ mod routing;
 mod seeds;
 mod segments;
 mod uploads;
+mod use_sources;
 
 use std::{borrow::Cow, fmt, sync::Arc};
 

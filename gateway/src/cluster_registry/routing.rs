@@ -45,6 +45,13 @@ macro_rules! route_call {
     ($cluster:ident.get_quotas($cx:ident, $repository:ident), Read, Repository($key:ident)) => {
         $cluster.quotas($cx, $repository).await
     };
+    // Every store has the sources of images in use.
+    ($cluster:ident.report_use($cx:ident, $report:ident), Change, Registry) => {
+        $cluster.send_report($cx, $report).await
+    };
+    ($cluster:ident.list_use_sources($cx:ident,), Read, Registry) => {
+        $cluster.use_sources($cx).await
+    };
     // Any other call goes to the owner of `$key`. Each attempt gets a copy of the arguments.
     (
         $cluster:ident.$method:ident($cx:ident, $($argument:ident),*),

@@ -130,6 +130,25 @@ pub enum RegistryError {
         /// Whether the change would delete the tag, instead of pointing it to another manifest.
         is_deletion: bool,
     },
+    /// The deletion would remove something that workloads need. The caller may force it.
+    #[error(
+        "{reference} of repository {repository} is in use by {workloads} {}: stop using it, or force the deletion",
+        if *workloads == 1 { "workload" } else { "workloads" }
+    )]
+    ImageInUse {
+        /// The repository.
+        repository: RepositoryName,
+        /// The tag or digest.
+        reference: ManifestReference,
+        /// The number of workloads.
+        workloads: u64,
+    },
+    /// A report of images in use was not accepted.
+    #[error("{reason}")]
+    ReportRefused {
+        /// The cause, and what the reporter can do.
+        reason: String,
+    },
     /// The manifest cannot be deleted, because it has more than one tag. The client must delete the
     /// tags first.
     #[error("manifest {digest} of repository {repository} has {tags} tags")]

@@ -39,6 +39,7 @@ mod catalog;
 mod changes;
 mod context;
 mod error;
+mod image_use;
 mod images;
 mod leases;
 mod manifests;
@@ -70,6 +71,7 @@ pub use context::{
 pub use error::{
     BoxError, OutOfReach, RegistryError, Result, USER_RECORD_BYTES_MAX, UntrustedTokenService,
 };
+pub use image_use::*;
 pub use images::{
     DESCRIBED_BYTES_MAX, DESCRIBED_INDEXES_MAX, DESCRIBED_MAX, DESCRIBED_REFERRERS_MAX,
     DESCRIPTIONS_BYTES_MAX, DescribedImage, PAST_TAGS_MAX, PastTag, TaggedImage,

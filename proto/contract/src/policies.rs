@@ -67,6 +67,10 @@ pub struct RetentionPreview {
     pub removed_untagged: u64,
     /// The number of tags that stay.
     pub kept_tags: u64,
+    /// The number of tags and untagged manifests that stay only because they are in use.
+    pub kept_in_use: u64,
+    /// The first [`PREVIEWED_REMOVALS_MAX`] of them, each with its reason and without bytes.
+    pub in_use: Vec<RetentionRemoval>,
     /// The bytes that become free.
     pub bytes: u64,
     /// The time until which the removals wait, because they affect most of the repository.

@@ -90,6 +90,13 @@ fn kind(error: &RegistryError) -> Kind {
             let (digest, is_deletion) = (digest.to_string(), *is_deletion);
             Kind::TagImmutable(v1::TagImmutable { repository, tag, digest, is_deletion })
         }
+        E::ImageInUse { repository, reference, workloads } => {
+            let (repository, reference) = (repository.to_string(), reference.to_string());
+            Kind::ImageInUse(v1::ImageInUse { repository, reference, workloads: *workloads })
+        }
+        E::ReportRefused { reason } => {
+            Kind::ReportRefused(v1::ReportRefused { reason: cut(reason) })
+        }
         E::ManifestTagged { repository, digest, tags } => {
             let tags = u64::try_from(*tags).unwrap_or(u64::MAX);
             let (repository, digest) = (repository.to_string(), digest.to_string());
@@ -179,6 +186,12 @@ fn refused(kind: Kind) -> Result<RegistryError, MalformedMessage> {
             digest: parse("digest", &it.digest)?,
             is_deletion: it.is_deletion,
         },
+        Kind::ImageInUse(it) => RegistryError::ImageInUse {
+            repository: parse("repository", &it.repository)?,
+            reference: parse("reference", &it.reference)?,
+            workloads: it.workloads,
+        },
+        Kind::ReportRefused(it) => RegistryError::ReportRefused { reason: it.reason },
         Kind::ManifestTagged(it) => RegistryError::ManifestTagged {
             repository: parse("repository", &it.repository)?,
             digest: parse("digest", &it.digest)?,

@@ -14,6 +14,7 @@ mod changes;
 mod context;
 mod error;
 mod fields;
+mod image_use;
 mod images;
 mod leases;
 mod manifests;

@@ -13,7 +13,7 @@ same_fields! {
     RetentionRemoval { tag, digest, reason, pushed_unix_ms, bytes }
     RetentionPreview {
         removals, removed_tags, removed_untagged, kept_tags, bytes, held_until_unix_ms,
-        next_run_unix_ms, is_enabled, file_rules, project_rules,
+        next_run_unix_ms, is_enabled, file_rules, project_rules, kept_in_use, in_use,
     }
     QuotaStatus {
         kind as "kind of quota", name, limit_bytes, used_bytes, manifest_limit_bytes,

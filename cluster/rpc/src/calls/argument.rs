@@ -45,5 +45,5 @@ macro_rules! passed_by_value {
     )*};
 }
 
-passed_by_value!(bool, u64, Bytes, DigestAlgorithm, UploadId, Option<UserRevision>);
+passed_by_value!(bool, u32, u64, Bytes, DigestAlgorithm, UploadId, Option<UserRevision>);
 passed_by_value!(LeaseRenewal, LeaseRevocation, ManifestCollisionPolicy, ManifestPush);

@@ -83,6 +83,10 @@ macro_rules! send {
     ($remote:ident, $client:ident, $method:ident, $message:ident, new_method) => {
         $remote.await_new_method($remote.$client().$method($remote.request($message))).await
     };
+    ($remote:ident, $client:ident, $method:ident, $message:ident, patient_new_method) => {{
+        let patient = $remote.patient();
+        send!(patient, $client, $method, $message, new_method)
+    }};
     ($remote:ident, $client:ident, $method:ident, $message:ident, legacy_path) => {{
         let message = &$message;
         let call = |mut client: AdminClient| async move {

@@ -12,6 +12,7 @@
 //! | `send = patient` | the call has a long deadline |
 //! | `send = lane(Question)` | the call uses a lane if one is free |
 //! | `send = new_method` | a node without the method causes [`RegistryError::OlderMember`] |
+//! | `send = patient_new_method` | the same, with a long deadline |
 //! | `send = legacy_path` | a node without the method is called again, as `legacy_paths` says |
 //! | `flag = a` | the request has this field of the [`CallContext`] |
 //! | `check = …` | the client returns this error instead of sending the request |
@@ -30,7 +31,7 @@ use zot_contract::{
     ManifestInfo, ManifestPush, PageRequest, PastTag, ProjectRow, ProjectRowRange, ProjectRowWrite,
     PushedManifest, QuotaStatus, RegistryError, Result, RetentionPreview, StoredManifest, TagPush,
     TagStatus, TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe,
-    UserName, UserRecord, UserRevision, WebhookDelivery,
+    UseReport, UseSource, UsedImage, UserName, UserRecord, UserRevision, WebhookDelivery,
 };
 use zot_oci::{
     ByteRange, Descriptor, Digest, DigestAlgorithm, InvalidManifest, ManifestReference,
@@ -157,7 +158,7 @@ service! {
         push: ManifestPush as "manifest",
     ) -> PushedManifest;
 
-    #[rpc(DeleteManifestRequest -> DeleteManifestResponse {})]
+    #[rpc(DeleteManifestRequest -> DeleteManifestResponse {}, flag = is_forced)]
     fn delete_manifest(
         repository: &RepositoryName,
         reference: &ManifestReference,
@@ -297,6 +298,22 @@ service! {
         log: &str,
         after + entries_max: &PageRequest,
     ) -> ListPage<ImageAuditEntry>;
+
+    #[rpc(ReportUseRequest -> ReportUseResponse { source }, send = patient_new_method)]
+    fn report_use(report: &UseReport) -> Option<UseSource>;
+
+    #[rpc(ListUseSourcesRequest -> UseSources { sources }, send = new_method)]
+    fn list_use_sources() -> Vec<UseSource>;
+
+    #[rpc(ListRepositoriesRequest -> Page, send = new_method)]
+    fn list_used_repositories(page: &PageRequest) -> ListPage<RepositoryName>;
+
+    #[rpc(FindUsedImagesRequest -> UsedImages { images }, send = new_method)]
+    fn find_used_images(
+        repository: &RepositoryName,
+        digests: &[Digest] as "digest",
+        named_max: u32,
+    ) -> Vec<UsedImage>;
 
     #[rpc(AcceptImageRequest -> AcceptImageResponse {}, send = legacy_path)]
     fn accept_image(repository: &RepositoryName, digest: &Digest) -> ();

@@ -121,6 +121,8 @@ fn code(error: &RegistryError) -> Code {
         | RegistryError::ManifestBlobUnknown { .. }
         | RegistryError::TagUnknown { .. }
         | RegistryError::TagImmutable { .. }
+        | RegistryError::ImageInUse { .. }
+        | RegistryError::ReportRefused { .. }
         | RegistryError::ImageTooNew { .. }
         | RegistryError::OlderMember { .. } => Code::FailedPrecondition,
         RegistryError::TagExists { .. } => Code::AlreadyExists,

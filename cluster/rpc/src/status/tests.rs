@@ -97,6 +97,10 @@ fn after(error: &RegistryError) -> Option<RegistryError> {
             RegistryError::TagImmutable { repository, tag: tag.clone(), digest, is_deletion: true }
         }
         RegistryError::TagImmutable { .. } => {
+            RegistryError::ImageInUse { repository, reference: digest.into(), workloads: 2 }
+        }
+        RegistryError::ImageInUse { .. } => RegistryError::ReportRefused { reason: "late".into() },
+        RegistryError::ReportRefused { .. } => {
             RegistryError::ManifestTagged { repository, digest, tags: 2 }
         }
         RegistryError::ManifestTagged { .. } => {

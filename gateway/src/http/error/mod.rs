@@ -190,6 +190,8 @@ impl From<RegistryError> for HttpRefusal {
                 .detail("tag", tag)
                 .detail("digest", digest)
                 .detail("reason", &error),
+            RegistryError::ImageInUse { workloads, .. } => Self::new(S::CONFLICT, C::Denied).detail("workloads", workloads).detail("reason", &error),
+            RegistryError::ReportRefused { reason } => Self::new(S::CONFLICT, C::Denied).detail("reason", reason),
             // Scripts for zot look for its status and the code's own message, which a `reason`
             // would replace.
             RegistryError::ManifestTagged { digest, tags, .. } => Self::new(S::CONFLICT, C::ManifestInvalid)

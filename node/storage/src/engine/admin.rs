@@ -4,7 +4,8 @@ use bytes::Bytes;
 use zot_contract::{
     CallContext, DESCRIBED_TAGS_MAX, ImageAuditEntry, LeaseGrant, LeaseRenewal, LeaseRevocation,
     ListPage, PageRequest, QuotaStatus, RegistryAdministration, RegistryError, Result,
-    RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe, WebhookDelivery,
+    RetentionPreview, TagStatus, UpstreamAccess, UpstreamProbe, UseReport, UseSource, UsedImage,
+    WebhookDelivery,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
@@ -58,6 +59,32 @@ impl RegistryAdministration for Engine {
         page: &PageRequest,
     ) -> Result<ListPage<ImageAuditEntry>> {
         Ok(self.events.audit_entries(log, page).await?)
+    }
+
+    async fn report_use(&self, _: &CallContext, _: &UseReport) -> Result<Option<UseSource>> {
+        Err(RegistryError::ReportRefused { reason: "this store accepts no reports".to_owned() })
+    }
+
+    async fn list_use_sources(&self, _: &CallContext) -> Result<Vec<UseSource>> {
+        Ok(Vec::new())
+    }
+
+    async fn list_used_repositories(
+        &self,
+        _: &CallContext,
+        _: &PageRequest,
+    ) -> Result<ListPage<RepositoryName>> {
+        Ok(ListPage { entries: Vec::new(), more: false })
+    }
+
+    async fn find_used_images(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: &[Digest],
+        _: u32,
+    ) -> Result<Vec<UsedImage>> {
+        Ok(Vec::new())
     }
 
     async fn accept_image(

@@ -12,7 +12,7 @@ pub enum CallScope<'a> {
     Repository(&'a RepositoryName),
     /// The record of one user.
     User(&'a UserName),
-    /// All repositories or all users. The call returns a result page of a sorted list.
+    /// All repositories or all users. With local storage, every node serves its part.
     Registry,
 }
 

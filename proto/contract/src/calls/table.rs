@@ -18,8 +18,8 @@ use crate::{
     ImageAuditEntry, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, ManifestCollisionPolicy,
     ManifestInfo, ManifestPush, PageRequest, PastTag, ProjectRow, ProjectRowRange, ProjectRowWrite,
     PushedManifest, QuotaStatus, Result, RetentionPreview, StoredManifest, TagPush, TagStatus,
-    TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UserName,
-    UserRecord, UserRevision, WebhookDelivery,
+    TaggedImage, UploadChunk, UploadId, UploadStatus, UpstreamAccess, UpstreamProbe, UseReport,
+    UseSource, UsedImage, UserName, UserRecord, UserRevision, WebhookDelivery,
 };
 #[cfg(doc)]
 use crate::{
@@ -217,7 +217,8 @@ declare_calls! {
         /// Returns [`RegistryError::ManifestReferenced`] while an index of the repository lists the
         /// manifest, unless the registry imitates Distribution. Returns
         /// [`RegistryError::ManifestTagged`] if the manifest has more than one tag and `collisions`
-        /// is [`ManifestCollisionPolicy::Refused`].
+        /// is [`ManifestCollisionPolicy::Refused`]. Returns [`RegistryError::ImageInUse`] while
+        /// workloads need it, unless the call [is forced](CallContext::is_forced).
         #[call(DeleteManifest, scope = Repository(repository), effect = Change, needs = Delete)]
         async fn delete_manifest(
             &self,
@@ -472,6 +473,31 @@ declare_calls! {
         async fn list_image_audit_entries(
             &self, cx: &CallContext, log: &str, page: &PageRequest,
         ) -> Result<ListPage<ImageAuditEntry>>;
+
+        /// Changes a source of images in use, and returns its state; nothing if there is none to
+        /// remove. Repeating the call is harmless. A report that cannot be accepted fails with
+        /// [`RegistryError::ReportRefused`], or with [`RegistryError::OlderMember`] during an upgrade.
+        #[call(ReportUse, scope = Registry, effect = Change, needs = Users)]
+        async fn report_use(
+            &self, cx: &CallContext, report: &UseReport,
+        ) -> Result<Option<UseSource>>;
+
+        /// Lists all sources of images in use, by name.
+        #[call(ListUseSources, scope = Registry, effect = Read, needs = Users)]
+        async fn list_use_sources(&self, cx: &CallContext) -> Result<Vec<UseSource>>;
+
+        /// Lists the repositories that sources name, or named within the grace period.
+        #[call(ListUsedRepositories, scope = Registry, effect = Read, needs = Catalog)]
+        async fn list_used_repositories(
+            &self, cx: &CallContext, page: &PageRequest,
+        ) -> Result<ListPage<RepositoryName>>;
+
+        /// Returns those of `digests` that the sources of this site use, or all such manifests if
+        /// `digests` is empty. The whole response names at most `named_max` workloads.
+        #[call(FindUsedImages, scope = Repository(repository), effect = Read, needs = Read)]
+        async fn find_used_images(
+            &self, cx: &CallContext, repository: &RepositoryName, digests: &[Digest], named_max: u32,
+        ) -> Result<Vec<UsedImage>>;
 
         /// Lets clients have a new upstream image that would wait (`cooldown`), under all tags of
         /// the repository.

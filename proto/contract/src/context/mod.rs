@@ -45,6 +45,8 @@ pub struct CallContext {
     /// Whether the client runs the image although it does not pull it, as a container runtime that
     /// only resolves a tag does. Reading a manifest then renews its last use, and counts no pull.
     pub is_use: bool,
+    /// Whether a deletion also removes an image that is in use.
+    pub is_forced: bool,
 }
 
 impl CallContext {
@@ -64,6 +66,7 @@ impl CallContext {
             origin: None,
             is_internal: false,
             is_use: false,
+            is_forced: false,
         }
     }
 

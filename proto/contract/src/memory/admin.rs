@@ -8,7 +8,7 @@ use super::MemoryRegistry;
 use crate::{
     CallContext, ImageAuditEntry, LeaseGrant, LeaseRenewal, LeaseRevocation, ListPage, PageRequest,
     QuotaStatus, RegistryAdministration, RegistryError, Result, RetentionPreview, TagStatus,
-    UpstreamAccess, UpstreamProbe, WebhookDelivery,
+    UpstreamAccess, UpstreamProbe, UseReport, UseSource, UsedImage, WebhookDelivery,
 };
 
 #[boxed]
@@ -56,6 +56,32 @@ impl RegistryAdministration for MemoryRegistry {
         _: &PageRequest,
     ) -> Result<ListPage<ImageAuditEntry>> {
         Ok(ListPage { entries: Vec::new(), more: false })
+    }
+
+    async fn report_use(&self, _: &CallContext, _: &UseReport) -> Result<Option<UseSource>> {
+        Err(RegistryError::ReportRefused { reason: "this store accepts no reports".to_owned() })
+    }
+
+    async fn list_use_sources(&self, _: &CallContext) -> Result<Vec<UseSource>> {
+        Ok(Vec::new())
+    }
+
+    async fn list_used_repositories(
+        &self,
+        _: &CallContext,
+        _: &PageRequest,
+    ) -> Result<ListPage<RepositoryName>> {
+        Ok(ListPage { entries: Vec::new(), more: false })
+    }
+
+    async fn find_used_images(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: &[Digest],
+        _: u32,
+    ) -> Result<Vec<UsedImage>> {
+        Ok(Vec::new())
     }
 
     async fn accept_image(

@@ -7,6 +7,7 @@ pub(crate) mod driver;
 pub(crate) mod driver_section;
 pub(crate) mod dynamodb;
 pub(crate) mod gcs;
+mod images_in_use;
 pub(crate) mod immutable_tags;
 mod metadata_cache;
 pub(crate) mod places;
@@ -30,6 +31,7 @@ pub use cache::CacheDriver;
 pub use driver::StorageDriver;
 pub use dynamodb::DynamoDb;
 pub use gcs::GcsConfig;
+pub use images_in_use::ImagesInUseConfig;
 pub use metadata_cache::MetadataCacheConfig;
 pub use quota::QuotaConfig;
 pub(crate) use retention::NO_TAG;
@@ -80,6 +82,8 @@ section! {
         "handoverTimeout" => handover_timeout: Duration = Duration::ZERO;
         /// Cache of remote blobs on the local disk; none if absent.
         "blobCache" => blob_cache: Option<BlobCacheConfig> = None;
+        /// Protection of the images that sources report.
+        "imagesInUse" => images_in_use: ImagesInUseConfig = ImagesInUseConfig::default();
         /// Immutable tag rules; all rules that match a tag apply.
         "immutableTags" => immutable_tags: Vec<ImmutableTagRule> = Vec::new();
     }
