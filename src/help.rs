@@ -23,7 +23,10 @@ pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
             "pair",
         ],
     ),
-    ("Garbage collection, retention and tags", &["gc", "retention", "in-use", "verify-feature", "tags"]),
+    (
+        "Garbage collection, retention and tags",
+        &["gc", "retention", "in-use", "verify-feature", "tags"],
+    ),
     ("Mirroring and replication", &["sync", "mirror-config", "replication"]),
     ("Scanning and pull policies", &["scan", "rules"]),
     ("Cluster", &["cluster"]),

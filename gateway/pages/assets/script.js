@@ -54,7 +54,12 @@ async function deleteTags(repository, tags) {
   if (!confirm(`Delete ${tags.length === 1 ? `${repository}:${tags[0]}` : `${tags.length} tags of ${repository}: ${tags.join(", ")}`}?`)) return;
   const deleted = [];
   for (const tag of tags) {
-    const response = await change("DELETE", `/v2/${repository}/manifests/${tag}`);
+    let response = await change("DELETE", `/v2/${repository}/manifests/${tag}`);
+    const workloads = Number((await response.clone().json().catch(() => ({}))).errors?.[0]?.detail?.workloads);
+    if (workloads) {
+      if (!confirm(`${repository}:${tag} is in use by ${workloads} ${workloads === 1 ? "workload" : "workloads"}, which could no longer pull it. Delete it anyway?`)) continue;
+      response = await change("DELETE", `/zot/api/v1/in-use/images?image=${repository}:${tag}`);
+    }
     if (response.ok) deleted.push(tag);
     else alert(`${tag}: ${await reason(response)}`);
   }

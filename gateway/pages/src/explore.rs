@@ -7,7 +7,7 @@ use crate::{
     commands::docker_login,
     format,
     frame::{PageFrame, pager},
-    link,
+    in_use, link,
     markdown::beginning,
     names::space,
     tag_policies::blocked,
@@ -69,9 +69,11 @@ pub fn explore(
             label { "OS " (choice("os", &wanted.os, &SYSTEMS)) }
             label { "Architecture " (choice("arch", &wanted.arch, &ARCHITECTURES)) }
             label { input type="checkbox" name="signed" checked[wanted.is_signed]; " Signed" }
+            @if frame.sees_use() { label { input type="checkbox" name="used" checked[wanted.in_use.is_some()]; " In use" } }
             label { "Sort by " (sortings(orders, wanted.sorting)) }
             button { "Apply" }
         }
+        (in_use::vulnerability_link(frame, &wanted.text))
         @if shown == 0 { (nothing()) }
         @match results {
             BrowseResults::Repositories(found) => (rows(&found.entries, frame)),
@@ -145,6 +147,7 @@ fn images(images: &[ImageView], frame: &PageFrame) -> Markup {
                     (format::kind(image.kind))
                     (format::signatures(&image.signatures))
                     (blocked(image))
+                    (in_use::badge(image))
                     (badge(frame, image))
                     p.quiet {
                         @if image.tags.len() > 1 { "also " (image.tags.iter().skip(1).take(5).cloned().collect::<Vec<_>>().join(", ")) " · " }

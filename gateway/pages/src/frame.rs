@@ -138,10 +138,16 @@ impl PageFrame {
         page.into_string()
     }
 
+    /// Whether the reader learns what is in use, which is not for the public.
+    pub(crate) fn sees_use(&self) -> bool {
+        self.user.is_some() || !self.can_log_in
+    }
+
     fn sections(&self) -> Markup {
         let sections = [
             ("/home", "Home", icon::HOME, true),
             ("/explore", "Explore", icon::REPOSITORY, true),
+            ("/in-use", "In use", icon::GLOBE, self.sees_use()),
             ("/projects", "Projects", icon::PROJECT, self.has_projects),
             ("/roles", "Roles", icon::KEY, self.has_projects && self.is_admin),
             ("/audit", "Audit log", icon::AUDIT, self.has_projects && self.is_auditor),

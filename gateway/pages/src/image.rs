@@ -2,6 +2,7 @@
 //! images.
 
 use maud::{Markup, html};
+use zot_contract::UsedImage;
 use zot_search::{ArtifactKind, ImageAround, ImageView, ManifestDetails, SeverityCounts};
 
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
     frame::PageFrame,
     history::{TagHistory, by, earlier},
     image_parts::{attached, derived, files, layers, related, values},
-    link,
+    in_use, link,
     markdown::markdown,
     tag_policies::{TagPolicies, blocked_banner},
     vulnerabilities::{ImageScanState, VulnerabilityFilter, badge, vulnerabilities},
@@ -39,6 +40,8 @@ pub struct ImagePage<'a> {
     pub filter: VulnerabilityFilter,
     /// The first of its files in Markdown.
     pub readme: Option<String>,
+    /// Its workloads, if it is in use; nothing if that could not be read.
+    pub used: Option<Vec<UsedImage>>,
 }
 
 /// The page of an image.
@@ -54,6 +57,7 @@ pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
         policies,
         filter,
         readme,
+        used,
     } = page;
     let ImageView { repository, tag, digest, kind, .. } = &around.image;
     let (name, manifest) = (repository.as_str(), *details);
@@ -72,6 +76,7 @@ pub fn image(frame: &PageFrame, page: &ImagePage<'_>) -> String {
             @if around.image.deletable.contains(tag) && !policies.prevents_delete(tag) { (delete(name, tag)) }
         }
         (compare(around))
+        (in_use::section(name, used.as_deref()))
         @if around.manifests.len() > 1 { (platforms(name, tag, around, *shown)) }
         @match manifest {
             Some(manifest) => (contents(frame, name, tag, manifest)),

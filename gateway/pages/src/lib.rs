@@ -20,6 +20,7 @@ mod home;
 mod icon;
 mod image;
 mod image_parts;
+mod in_use;
 mod link;
 mod login;
 mod markdown;
@@ -43,6 +44,7 @@ pub use self::{
     history::TagHistory,
     home::home,
     image::{ImagePage, image},
+    in_use::{UseQuery, UseSourceView, UsedImageList, UsedImageView, images_in_use},
     link::{
         comparison as link_of_comparison, image as link_of_image, repository as link_of_repository,
     },

@@ -67,6 +67,7 @@ pub(crate) fn part(path: &str, wanted: &BrowseQuery, offset: usize) -> String {
     query.extend((!wanted.os.is_empty()).then(|| format!("os={}", encoded(&wanted.os))));
     query.extend((!wanted.arch.is_empty()).then(|| format!("arch={}", encoded(&wanted.arch))));
     query.extend(wanted.is_signed.then(|| "signed=on".to_owned()));
+    query.extend(wanted.in_use.is_some().then(|| "used=on".to_owned()));
     query.extend((offset > 0).then(|| format!("from={offset}")));
     format!("{path}?{}", query.join("&"))
 }

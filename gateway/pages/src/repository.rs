@@ -198,6 +198,7 @@ fn row(frame: &PageFrame, name: &str, image: &ImageView, policies: &TagPolicies)
                 @for tag in image.tags.iter().take(TAGS_SHOWN) { a href=(link::image(name, tag)) { (tag) } " " }
                 @if image.tags.len() > TAGS_SHOWN { span.quiet { "and " (image.tags.len() - TAGS_SHOWN) " more " } }
                 (blocked(image))
+                (crate::in_use::badge(image))
                 (format::signatures(&image.signatures))
                 (badge(frame, image))
                 (policies.badges(&image.tags))

@@ -1,7 +1,7 @@
 //! The effect of policies on tags: pull policies, immutability and retention.
 
 use maud::{Markup, html};
-use zot_contract::{HELD_UNTIL_CONFIRMED_UNIX_MS, RetentionPreview, TagStatus};
+use zot_contract::{HELD_UNTIL_CONFIRMED_UNIX_MS, RetentionPreview, RetentionRemoval, TagStatus};
 use zot_search::{ImageView, PullVerdict};
 
 use crate::{format, frame::PageFrame, icon, link};
@@ -101,14 +101,29 @@ pub(crate) fn removed_counts(preview: &RetentionPreview) -> String {
 
 /// The tags and images that retention removes from a repository, each with the reason.
 pub(crate) fn removals(frame: &PageFrame, name: &str, preview: &RetentionPreview) -> Markup {
-    let shown = preview.removals.len().min(REMOVALS_SHOWN) as u64;
-    let further = (preview.removed_tags + preview.removed_untagged).saturating_sub(shown);
+    reasons(frame, name, &preview.removals, preview.removed_tags + preview.removed_untagged)
+}
+
+/// The tags and images that retention would remove if they were not in use.
+pub(crate) fn kept_in_use(frame: &PageFrame, name: &str, preview: &RetentionPreview) -> Markup {
+    html! {
+        @if preview.kept_in_use > 0 {
+            details.more {
+                summary { (name) ": " (format::number(preview.kept_in_use)) " kept only while in use" }
+                (reasons(frame, name, &preview.in_use, preview.kept_in_use))
+            }
+        }
+    }
+}
+
+fn reasons(frame: &PageFrame, name: &str, entries: &[RetentionRemoval], total: u64) -> Markup {
+    let further = total.saturating_sub(entries.len().min(REMOVALS_SHOWN) as u64);
     html! {
         div.wide {
             table.stack {
                 thead { tr { th { "Tag" } th { "Pushed" } th { "Reason" } } }
                 tbody {
-                    @for removal in preview.removals.iter().take(REMOVALS_SHOWN) {
+                    @for removal in entries.iter().take(REMOVALS_SHOWN) {
                         tr {
                             td.name {
                                 @match &removal.tag {
@@ -148,5 +163,6 @@ pub(crate) fn retention(frame: &PageFrame, name: &str, preview: &RetentionPrevie
             }
             (removals(frame, name, preview))
         } @else { p.quiet { "There is nothing to remove at the moment." } }
+        (kept_in_use(frame, name, preview))
     }
 }

@@ -232,6 +232,7 @@ mod tests {
                 deletable: Vec::new(),
                 was: None,
                 verdict: zot_search::PullVerdict::Allowed,
+                workloads: Some(0),
             };
             badge(&PageFrame { are_scanned, ..PageFrame::default() }, &image).0
         };

@@ -27,6 +27,7 @@ mod manifest_facts;
 mod observed_registry;
 mod scans;
 mod schema;
+mod vulnerability_lookup;
 mod workers;
 
 use std::{
@@ -65,9 +66,10 @@ pub use self::{
         SearchOutcome, SearchTarget, TagGroup,
     },
     files::{FileChange, FileChanges, FileComparisonError},
-    find::{ReaderRights, UntaggedImages, pasted},
+    find::{ReaderRights, UntaggedImages, UsedDigests, pasted},
     scans::SeverityCounts,
     schema::{GraphqlOutcome, GraphqlQuery, GraphqlResponse},
+    vulnerability_lookup::VulnerabilityLookup,
 };
 
 /// The maximum number of different manifests in the index. Each takes about 2 KiB of memory.

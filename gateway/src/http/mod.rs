@@ -13,6 +13,7 @@ pub mod fuzzing;
 mod header;
 mod health;
 mod home;
+mod in_use;
 mod metrics;
 mod notifications;
 mod oci;

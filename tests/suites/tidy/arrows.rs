@@ -28,7 +28,10 @@ const ARROWS: &[(&str, &str)] = &[
          zot-search zot-timing zot-trust",
     ),
     ("zot-search", "zot-contract zot-findings zot-macros zot-oci zot-runtime zot-timing zot-trust"),
-    ("zot-project-commands", "zot-admin zot-config zot-http-client zot-oci zot-process zot-runtime zot-timing"),
+    (
+        "zot-project-commands",
+        "zot-admin zot-config zot-http-client zot-oci zot-process zot-runtime zot-timing",
+    ),
     (
         "zot-project-service",
         "zot-auth zot-config zot-contract zot-events zot-macros zot-oci zot-projects zot-timing",

@@ -170,7 +170,7 @@ impl ProjectSnapshot {
     }
 
     /// The projects that would be nested in a project of this name.
-    pub(crate) fn projects_below(&self, name: &str) -> impl Iterator<Item = &Arc<ProjectEntry>> {
+    pub fn projects_below(&self, name: &str) -> impl Iterator<Item = &Arc<ProjectEntry>> {
         self.projects.with_prefix(format!("{name}/"))
     }
 

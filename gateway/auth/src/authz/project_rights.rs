@@ -114,7 +114,7 @@ impl<'a> ProjectRights<'a> {
     }
 
     /// The actions of the client's grants whose patterns `applies` accepts.
-    fn granted(&self, applies: &dyn Fn(&RelativePatterns) -> bool) -> ProjectActions {
+    pub(super) fn granted(&self, applies: &dyn Fn(&RelativePatterns) -> bool) -> ProjectActions {
         let Self { snapshot, project, who } = *self;
         let Some((who, user)) = who.and_then(|who| Some((who, who.user()?))) else {
             return ProjectActions::NONE;

@@ -15,6 +15,7 @@ use zot_config::{
     },
     projects::below_project,
 };
+use zot_contract::ScopeRule;
 
 use super::{
     RequestedAction,
@@ -190,6 +191,25 @@ impl AccessRules {
             || self.admin.grants(who, wish.action, &mut holds)
     }
 
+    /// The patterns that grant `reportUse` to `who`, each without those that take precedence. The
+    /// configuration has this action only in `policies`, without conditions or placeholders.
+    pub(super) fn report_scope(&self, who: &Identity) -> Vec<ScopeRule> {
+        let reports = |rules: &RepositoryRules| {
+            let action = RepositoryAction::ReportUse;
+            rules.grants.iter().any(|grant| grant.grants(who, action, &mut |it| it.is_empty()))
+        };
+        let granting = self.repositories.iter().enumerate().filter(|(_, rules)| reports(rules));
+        let scope = granting.map(|(place, rules)| {
+            let pattern = rules.pattern.as_str().to_owned();
+            let earlier = self.repositories[..place].iter();
+            let earlier = earlier.filter(|it| it.may_overlap(rules) && !reports(it));
+            let personal = self.templates.iter().filter_map(|it| it.expanded(who, pattern.len()));
+            let except = earlier.map(|it| it.pattern.as_str().to_owned()).chain(personal).collect();
+            ScopeRule { pattern, except }
+        });
+        scope.collect()
+    }
+
     /// The groups of the configuration that a user is in.
     pub(super) fn groups_of(&self, user: &str) -> &[Arc<str>] {
         self.groups.get(user).map_or(&[], Vec::as_slice)
@@ -219,6 +239,28 @@ impl RepositoryRules {
             if who.is_anonymous() || who.is_robot() { self.anonymous } else { self.default };
         for_all.contains(action) && project.is_none_or(|project| self.is_within(project))
             || self.grants.iter().any(|grant| grant.grants(who, action, holds))
+    }
+
+    fn may_overlap(&self, other: &Self) -> bool {
+        let overlaps = |one: &String, two: &String| one.starts_with(two) || two.starts_with(one);
+        self.prefixes.iter().any(|one| other.prefixes.iter().any(|two| overlaps(one, two)))
+    }
+
+    /// The pattern with the names of `who` for its placeholders, if it can then take precedence over
+    /// one of `length` bytes.
+    fn expanded(&self, who: &Identity, length: usize) -> Option<String> {
+        let replaced = |user: &str, group: &str| {
+            self.pattern.as_str().replace("${username}", user).replace("${group}", group)
+        };
+        let any_of = |names: &mut dyn Iterator<Item = &str>| {
+            let is_plain = |it: u8| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-');
+            // No repository has the component `_`.
+            let names = names.filter(|name| name.bytes().all(is_plain)).chain(["_"]);
+            format!("{{{}}}", names.collect::<Vec<_>>().join(","))
+        };
+        let groups = any_of(&mut who.groups.iter().map(|group| &**group));
+        (replaced("**", "**").len() > length)
+            .then(|| replaced(&any_of(&mut who.user().into_iter()), &groups))
     }
 
     /// Whether the pattern begins with the name of a project.

@@ -21,6 +21,7 @@ pub(super) fn policy_fields(policy: FormFields<'_>) -> Markup {
             (policy.list("signedBy", "keyless signer", &json!({}), &signer_fields))
             (policy.list("provenance", "allowed builder", &json!({}), &provenance_fields))
             (policy.set("dryRun", "Only log what these rules would block", &rules))
+            p { a href="/in-use?blocked=on" { "Workloads that the saved policies would block" } }
         }
     }
 }

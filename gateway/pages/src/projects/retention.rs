@@ -10,7 +10,7 @@ use crate::{
     fields::{FormFields, instead},
     format,
     frame::PageFrame,
-    tag_policies::{removals, removed_counts},
+    tag_policies::{kept_in_use, removals, removed_counts},
 };
 
 pub(super) fn policy_fields(policy: FormFields<'_>) -> Markup {
@@ -80,6 +80,7 @@ pub fn retention_preview(
                     (removals(frame, name.as_str(), preview))
                 }
             }
+            @for (name, preview) in repositories { (kept_in_use(frame, name.as_str(), preview)) }
             @if let Some(next) = next { p { "The project has more repositories. " button type="button" data-preview=(next) { "Preview the next ones" } } }
         }
     };

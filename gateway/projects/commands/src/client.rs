@@ -202,7 +202,9 @@ impl ApiCall<'_> {
     }
 }
 
-pub(crate) async fn receive(request: reqwest::RequestBuilder) -> anyhow::Result<(StatusCode, Vec<u8>)> {
+pub(crate) async fn receive(
+    request: reqwest::RequestBuilder,
+) -> anyhow::Result<(StatusCode, Vec<u8>)> {
     let (mut response, mut body) =
         (request.send().await.map_err(|it| it.without_url())?, Vec::new());
     while let Some(chunk) = response.chunk().await? {

@@ -242,6 +242,9 @@ fn preview(
         sum("removedUntagged"),
         size(&sum("bytes").into(), "")
     );
+    if sum("keptInUse") > 0 {
+        text += &format!("Kept only because they are in use: {}.\n", sum("keptInUse"));
+    }
     if repositories.iter().any(|it| it["enabled"] == false) {
         text += "Nothing is removed while garbage collection is off, or retention is a dry run.\n";
     }

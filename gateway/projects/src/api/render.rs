@@ -82,7 +82,7 @@ pub(super) fn preview(page: &ProjectRetentionPreview) -> Value {
 }
 
 fn repository_preview(name: &str, preview: &RetentionPreview) -> Value {
-    let removals = preview.removals.iter().map(|removal| {
+    let entry = |removal: &zot_contract::RetentionRemoval| {
         json!({
             "tag": removal.tag.as_ref().map(|tag| tag.as_str()),
             "digest": removal.digest.to_string(),
@@ -90,10 +90,12 @@ fn repository_preview(name: &str, preview: &RetentionPreview) -> Value {
             "pushedAt": time(removal.pushed_unix_ms),
             "bytes": removal.bytes,
         })
-    });
+    };
     json!({
         "name": name,
-        "removals": removals.collect::<Value>(),
+        "removals": preview.removals.iter().map(entry).collect::<Value>(),
+        "inUse": preview.in_use.iter().map(entry).collect::<Value>(),
+        "keptInUse": preview.kept_in_use,
         "removedTags": preview.removed_tags,
         "removedUntagged": preview.removed_untagged,
         "keptTags": preview.kept_tags,

@@ -261,6 +261,7 @@ impl ReaderIndex<'_> {
             deletable: if is_deletable { vec![tag.to_string()] } else { Vec::new() },
             was: None,
             verdict: PullVerdict::Allowed,
+            workloads: Some(0),
         }
     }
 }

@@ -100,6 +100,7 @@ impl ReaderIndex<'_> {
             os: one(&wanted.os),
             arch: one(&wanted.arch),
             is_trusted: wanted.is_signed,
+            in_use: wanted.in_use.clone(),
             ..ImageFilter::default()
         }
     }
@@ -220,7 +221,9 @@ impl ReaderIndex<'_> {
                 continue;
             }
             let Some(rank) = rank_of_words(text, name, repository) else { continue };
-            if conditions.admit_repository(repository) {
+            if conditions.admit_repository(repository)
+                && conditions.admit_use(name, |used| !used.is_empty())
+            {
                 found.push(RepositoryMatch { name, repository, rank });
             }
         }

@@ -7,7 +7,7 @@ use zot_oci::{Digest, RepositoryName};
 use zot_trust::ImageSignature;
 
 use super::NameGroups;
-use crate::{artifact_kind::ArtifactKind, scans::SeverityCounts};
+use crate::{artifact_kind::ArtifactKind, find::UsedDigests, scans::SeverityCounts};
 
 /// A part of a list, with the number of all entries.
 #[derive(Debug, Clone)]
@@ -94,6 +94,8 @@ pub struct ImageView {
     pub was: Option<PastTag>,
     /// The verdict of the pull policies. The index does not know it: the gateway fills it in.
     pub verdict: PullVerdict,
+    /// The number of workloads that use it, unless that could not be read. The gateway fills it in.
+    pub workloads: Option<u64>,
 }
 
 /// The verdict of the pull policies on an image.
@@ -178,6 +180,8 @@ pub struct BrowseQuery {
     pub arch: String,
     /// Whether it must have a signature that is trusted.
     pub is_signed: bool,
+    /// The images in use, if it must be one of them.
+    pub in_use: Option<Arc<UsedDigests>>,
     /// The wanted images of a repository.
     pub group: TagGroup,
     /// The order.

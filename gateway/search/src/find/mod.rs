@@ -97,7 +97,11 @@ pub(crate) struct ImageFilter {
     pub(crate) is_trusted: bool,
     pub(crate) is_bookmarked: Option<bool>,
     pub(crate) is_starred: Option<bool>,
+    pub(crate) in_use: Option<std::sync::Arc<UsedDigests>>,
 }
+
+/// The manifests that are in use, by repository.
+pub type UsedDigests = std::collections::HashMap<RepositoryName, Vec<Digest>>;
 
 impl ImageFilter {
     fn admit_platforms(&self, platforms: &[IndexedPlatform]) -> bool {
@@ -119,6 +123,15 @@ impl ImageFilter {
         })
     }
 
+    /// Whether use is no condition, or `admits` accepts a repository's manifests in use.
+    pub(crate) fn admit_use(
+        &self,
+        name: &RepositoryName,
+        admits: impl Fn(&[Digest]) -> bool,
+    ) -> bool {
+        self.in_use.as_ref().is_none_or(|all| all.get(name).is_some_and(|used| admits(used)))
+    }
+
     /// Whether a repository meets the conditions. The image that people mean must be signed.
     pub(crate) fn admit_repository(&self, repository: &IndexedRepository) -> bool {
         let is_trusted = || repository.main_image().is_some_and(|(_, main)| has_signer(main));
@@ -133,6 +146,9 @@ impl ImageFilter {
     /// The same, if only some manifests of the image are shown. Its own digest stands for all of
     /// them.
     pub(crate) fn admit_some(&self, image: &IndexedImage<'_>, shown: &[Digest]) -> bool {
+        if !self.admit_use(image.name, |used| used.contains(&image.tagged.digest)) {
+            return false;
+        }
         let is_shown =
             |digest: &Digest| shown.contains(&image.tagged.digest) || shown.contains(digest);
         let parts = image

@@ -15,11 +15,12 @@ use zot_oci::ErrorCode;
 use zot_project_service::api::{API_PREFIX, ApiRoute, ManagementApi, project_section};
 
 use super::{
-    context::HandlerContext, error::HttpRefusal, request::body::RequestBody, route::Route,
+    context::HandlerContext, error::HttpRefusal, in_use, request::body::RequestBody, route::Route,
 };
 
-static API: LazyLock<ManagementApi> =
-    LazyLock::new(|| ManagementApi::new(project_section().merge(admin::section())));
+static API: LazyLock<ManagementApi> = LazyLock::new(|| {
+    ManagementApi::new(project_section().merge(admin::section()).merge(in_use::section()))
+});
 
 /// The route of a path, if the API has it.
 pub(super) fn route(path: &str) -> Option<Route> {
@@ -41,13 +42,17 @@ pub(super) async fn serve(
         return Err(HttpRefusal::method(&Route::Api(route.clone())));
     };
     refuse_other_origins(call.head)?;
-    let body = body.collect(operation.body_bytes_max).await?;
+    let (body, _turn) = in_use::read_body(call, operation, body).await?;
     if !body.is_empty() {
         require_json(call.headers())?;
     }
     let mut request = Request::from_parts(Parts::clone(call.head), Body::from(body));
     request.extensions_mut().insert(admin::AdminContext::new(call));
-    into_result(API.serve(call.projects(), request).await?)
+    let mut response = into_result(API.serve(call.projects(), request).await?)?;
+    match response.extensions_mut().remove::<in_use::InUseRequest>() {
+        Some(request) => request.serve(call).await,
+        None => Ok(response),
+    }
 }
 
 /// A browser adds its certificate, or a password that it keeps, to the requests of every page. Pages

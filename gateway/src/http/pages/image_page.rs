@@ -148,6 +148,7 @@ impl BrowserRequest<'_> {
             policies: TagPolicies { protected, retention: None },
             filter,
             readme,
+            used: self.workloads_of(&image.image).await,
         };
         Ok(page(StatusCode::OK, zot_pages::image(&self.frame(), &shown)))
     }

@@ -4,6 +4,7 @@ mod brand;
 mod compression;
 mod file_policies;
 mod image_page;
+mod in_use_page;
 mod operations_page;
 mod parameters;
 mod policy_effects;

@@ -40,6 +40,7 @@ impl PageParameters {
             os: self.get("os").to_owned(),
             arch: self.get("arch").to_owned(),
             is_signed: self.has("signed"),
+            in_use: None,
             group: match self.get("show") {
                 "releases" => TagGroup::Releases,
                 "builds" => TagGroup::Builds,

@@ -76,6 +76,7 @@ impl BrowserRequest<'_> {
             self.judge_main(&repository, found.main_digest),
             self.quotas(&repository)
         );
+        self.count_workloads(&mut found.images.entries).await;
         quotas.retain(|quota| quota.limit_bytes.is_some());
         let (tags, mut offers_retention) = (found.repository.tags, self.sees_limits());
         let mut retention = None;

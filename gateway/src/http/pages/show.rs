@@ -58,6 +58,7 @@ pub(crate) async fn show(
         PageRoute::Explore => visit.explore().await,
         PageRoute::Repository(name) => visit.repository(name).await,
         PageRoute::Image(name, tag) => visit.image(name, tag).await,
+        PageRoute::InUse => visit.images_in_use().await,
         PageRoute::Login => Ok(visit.login()),
         PageRoute::Account => visit.account().await,
         PageRoute::Operations => visit.operations().await,
@@ -140,7 +141,7 @@ impl BrowserRequest<'_> {
     }
 
     async fn explore(&self) -> Result<Response, HttpRefusal> {
-        let wanted = self.parameters.wanted();
+        let wanted = self.with_use_filter(self.parameters.wanted()).await?;
         let (asked, reader) = (wanted.clone(), Arc::new(SearcherRights::of(self.call)));
         let untagged = self.finder.search.untagged(reader, &pasted(&wanted.text)).await?;
         let found = self
@@ -164,6 +165,7 @@ impl BrowserRequest<'_> {
         if let BrowseResults::Images(images) = &mut outcome.results {
             self.find_former_tags(&mut images.entries).await?;
             self.judge_images(&mut images.entries).await;
+            self.count_workloads(&mut images.entries).await;
         }
         let html = zot_pages::explore(&self.frame(), &wanted, &outcome.results, &names);
         Ok(page(StatusCode::OK, html))

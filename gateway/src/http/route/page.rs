@@ -14,6 +14,8 @@ pub(crate) enum PageRoute {
     Repository(String),
     /// `/image/NAME/tag/TAG`.
     Image(String, String),
+    /// `/in-use`.
+    InUse,
     /// `/login`.
     Login,
     /// `/user`.
@@ -55,6 +57,7 @@ impl PageRoute {
         match path.strip_suffix('/').unwrap_or(path) {
             "" | "/home" => Some(Self::Home),
             "/explore" => Some(Self::Explore),
+            "/in-use" => Some(Self::InUse),
             "/login" => Some(Self::Login),
             "/user" | "/user/apikey" => Some(Self::Account),
             "/operations" => Some(Self::Operations),

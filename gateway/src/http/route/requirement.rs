@@ -184,6 +184,7 @@ impl<'r> AccessRequirement<'r> {
             PageRoute::Login | PageRoute::Asset(_) | PageRoute::Logo | PageRoute::File(_) => {
                 Self::Nothing
             }
+            PageRoute::InUse => Self::Known,
             PageRoute::Home | PageRoute::Explore | PageRoute::Projects => Self::Search,
             PageRoute::Project(..) | PageRoute::Roles | PageRoute::AuditLog => Self::Guest,
             PageRoute::Repository(_) | PageRoute::Image(..) | PageRoute::Account => Self::Guest,

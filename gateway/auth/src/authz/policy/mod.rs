@@ -13,6 +13,7 @@
 //! asks the upstream, and only then uses [`AccessPolicy::decide_by_rules`].
 
 mod projects;
+mod report_scope;
 
 use std::sync::Arc;
 

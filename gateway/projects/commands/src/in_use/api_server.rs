@@ -60,7 +60,10 @@ impl ApiServer {
         let of_pod = |name: &str| url.is_none().then(|| Path::new(SERVICE_ACCOUNT).join(name));
         let token = arguments.api_token_file.clone().or_else(|| of_pod("token")).map(|file| {
             fs::read_to_string(&file).with_context(|| {
-                format!("read the token in {} (outside of a pod, use `--api-server`)", file.display())
+                format!(
+                    "read the token in {} (outside of a pod, use `--api-server`)",
+                    file.display()
+                )
             })
         });
         let token = token.transpose()?.map(|token| token.trim().to_owned());
@@ -98,7 +101,10 @@ impl ApiServer {
             if next.is_empty() {
                 return Ok(());
             }
-            ensure!(next != cursor, "the server repeats a result page: check the proxies before it");
+            ensure!(
+                next != cursor,
+                "the server repeats a result page: check the proxies before it"
+            );
             next.clone_into(&mut cursor);
         }
         bail!("the list has more than {PAGES_MAX} result pages: split it with `--namespace`")

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{
     api_server::{ApiServer, ApiServerArguments},
-    used_images::{UsedImages, WorkloadName},
+    used_images::UsedImages,
 };
 use crate::report::entries;
 
@@ -37,7 +37,7 @@ const CONTAINER_LISTS: [(&str, &str); 3] = [
 /// Kubernetes accepts any text as an image or an owner, and one tenant's text must not fail the
 /// report. No runtime pulls a longer reference, and no object has a longer name.
 const REFERENCE_BYTES_MAX: usize = 600;
-const NAME_BYTES_MAX: usize = 253;
+const NAME_BYTES_MAX: usize = 400;
 
 /// The cluster, and the part of it to report.
 #[derive(Debug, Args)]
@@ -50,7 +50,7 @@ pub struct KubernetesArguments {
     #[arg(long, value_name = "GROUP/VERSION/PLURAL", value_parser = parse_resource)]
     resource: Vec<String>,
     #[command(flatten)]
-    server: ApiServerArguments,
+    pub(super) server: ApiServerArguments,
 }
 
 /// The images of the objects that were listed so far.
@@ -58,14 +58,14 @@ pub struct KubernetesArguments {
 pub(super) struct ClusterImages {
     pub(super) images: UsedImages,
     /// The topmost controller of each object that has one, except for pods.
-    controllers: BTreeMap<WorkloadName, WorkloadName>,
+    controllers: BTreeMap<String, String>,
 }
 
 impl KubernetesArguments {
     /// Lists all images, or fails.
-    pub(super) async fn list_images(&self) -> anyhow::Result<UsedImages> {
-        let server = ApiServer::new(&self.server)?;
-        let mut scopes: Vec<_> = self.namespace.iter().map(|it| format!("/namespaces/{it}")).collect();
+    pub(super) async fn list_images(&self, server: &ApiServer) -> anyhow::Result<UsedImages> {
+        let mut scopes: Vec<_> =
+            self.namespace.iter().map(|it| format!("/namespaces/{it}")).collect();
         scopes.sort_unstable();
         scopes.dedup();
         if scopes.is_empty() {
@@ -77,7 +77,8 @@ impl KubernetesArguments {
             let root = if version.contains('/') { "apis" } else { "api" };
             for scope in &scopes {
                 let path = format!("/{root}/{version}{scope}/{plural}");
-                let listed = server.list(&path, &mut |kind, object| cluster.add(kind, object)).await;
+                let listed =
+                    server.list(&path, &mut |kind, object| cluster.add(kind, object)).await;
                 listed.with_context(|| format!("reported nothing: cannot list {path}"))?;
             }
         }
@@ -89,9 +90,7 @@ impl ClusterImages {
     pub(super) fn add(&mut self, kind: &str, object: &Value) {
         let workload = self.workload_of(kind, &object["metadata"]);
         if kind == "Pod" {
-            let status = &object["status"];
-            let has_ended = status["phase"] == "Succeeded" || status["phase"] == "Failed";
-            self.add_pod_spec(&object["spec"], status, &workload, u32::from(!has_ended));
+            self.add_pod_spec(&object["spec"], &object["status"], &workload);
         } else {
             // A ControllerRevision has its template in `data`.
             for key in ["spec", "data"] {
@@ -101,11 +100,11 @@ impl ClusterImages {
     }
 
     /// The workload that people know: the Deployment of a pod, and not its ReplicaSet.
-    fn workload_of(&mut self, kind: &str, metadata: &Value) -> WorkloadName {
-        let named = |kind: &str, object: &Value| WorkloadName {
-            namespace: printable(metadata["namespace"].as_str()),
-            kind: printable(Some(kind)),
-            name: printable(object["name"].as_str()),
+    fn workload_of(&mut self, kind: &str, metadata: &Value) -> String {
+        let named = |kind: &str, object: &Value| {
+            let parts = [metadata["namespace"].as_str(), Some(kind), object["name"].as_str()];
+            let name = parts.map(Option::unwrap_or_default).join("/");
+            name.chars().filter(char::is_ascii_graphic).take(NAME_BYTES_MAX).collect::<String>()
         };
         // A node owns its static pods.
         let controls = |owner: &&Value| owner["controller"] == true && owner["kind"] != "Node";
@@ -121,16 +120,15 @@ impl ClusterImages {
     }
 
     /// Finds pod specs at any depth, which the JSON parser limits.
-    fn add_templates(&mut self, value: &Value, workload: &WorkloadName) {
-        self.add_pod_spec(value, &Value::Null, workload, 0);
+    fn add_templates(&mut self, value: &Value, workload: &str) {
+        self.add_pod_spec(value, &Value::Null, workload);
         let members = value.as_object().into_iter().flat_map(|keys| keys.values());
         for inner in members.chain(entries(value)) {
             self.add_templates(inner, workload);
         }
     }
 
-    /// Each container and image volume counts as `count` containers.
-    fn add_pod_spec(&mut self, spec: &Value, status: &Value, workload: &WorkloadName, count: u32) {
+    fn add_pod_spec(&mut self, spec: &Value, status: &Value, workload: &str) {
         let mut add = |reference: &Value, image_id: Option<&str>| {
             let is_plain = |it: &&str| it.bytes().all(|byte| byte.is_ascii_graphic());
             let reference = reference.as_str().map(str::trim).filter(is_plain);
@@ -138,7 +136,7 @@ impl ClusterImages {
             // The name before the digest may be that of another repository with the same image.
             let digest = image_id.and_then(|id| id.rsplit(['@', '/']).next()?.parse().ok());
             if let Some(reference) = reference {
-                self.images.add(reference, digest, workload, count);
+                self.images.add(reference, digest, workload);
             }
         };
         for (containers, statuses) in CONTAINER_LISTS {
@@ -153,10 +151,6 @@ impl ClusterImages {
     }
 }
 
-fn printable(name: Option<&str>) -> String {
-    name.unwrap_or_default().chars().filter(char::is_ascii_graphic).take(NAME_BYTES_MAX).collect()
-}
-
 fn is_dns_name(text: &str) -> bool {
     text.starts_with(|it: char| it.is_ascii_alphanumeric())
         && text.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
@@ -168,5 +162,7 @@ fn parse_namespace(text: &str) -> Result<String, &'static str> {
 
 fn parse_resource(text: &str) -> Result<String, &'static str> {
     let is_valid = text.split('/').count() == 3 && text.split('/').all(is_dns_name);
-    is_valid.then(|| text.to_owned()).ok_or("expected a name such as `argoproj.io/v1alpha1/rollouts`")
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected a name such as `argoproj.io/v1alpha1/rollouts`")
 }

@@ -6,15 +6,15 @@ mod reference_list;
 mod used_images;
 mod workloads;
 
-use std::{path::PathBuf, time::Instant};
+use std::path::PathBuf;
 
-use anyhow::{anyhow, ensure};
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use reqwest::Method;
-use serde_json::json;
-use zot_admin::ImageReference;
+use serde_json::{Value, json};
 
 use self::{
+    api_server::ApiServer,
     kubernetes::{ClusterImages, KubernetesArguments},
     used_images::UsedImages,
     workloads::WorkloadFilters,
@@ -22,7 +22,7 @@ use self::{
 use crate::{
     ApiCommand,
     client::ApiClient,
-    report::{CommandReport, cell},
+    report::{CommandReport, cell, entries, given},
 };
 
 /// The commands on images in use.
@@ -75,20 +75,37 @@ pub struct ReportArguments {
 
 impl ApiCommand for InUseCommand {
     fn run(&self, client: &ApiClient) -> anyhow::Result<CommandReport> {
-        let began = Instant::now();
         match self {
             Self::Report { report, file } => {
-                report.send(client, &reference_list::read(file, client.has_read_stdin)?, began)
+                // The list may be older than this process, so it gets no ticket.
+                report.send(
+                    client,
+                    &reference_list::read(file, client.has_read_stdin)?,
+                    Value::Null,
+                )
             }
             Self::Kubernetes { report, cluster } => {
-                report.send(client, &client.runtime.block_on(cluster.list_images())?, began)
+                let (server, ticket) = (ApiServer::new(&cluster.server)?, report.begin(client)?);
+                report.send(client, &client.runtime.block_on(cluster.list_images(&server))?, ticket)
             }
             Self::Sources => {
                 let sources = client.get(&["in-use", "sources"])?["sources"].take();
-                let heading = ["SOURCE", "STATE", "LAST REPORT", "IMAGES", "REPORTER", "REPOSITORIES"];
+                let heading = [
+                    "SOURCE",
+                    "STATE",
+                    "LAST REPORT",
+                    "IMAGES",
+                    "NOT PULLABLE",
+                    "REPORTER",
+                    "REPOSITORIES",
+                ];
                 Ok(CommandReport::table(sources, heading, |source| {
-                    ["name", "state", "reportedAt", "images", "owner", "repositories"]
-                        .map(|key| cell(&source[key]))
+                    let state = json!(if source["silent"] == true { "silent" } else { "ok" });
+                    let scope = entries(&source["scope"]).map(|it| it["pattern"].clone()).collect();
+                    let [name, time, images, missing, reporter] =
+                        ["name", "reportedAt", "images", "missing", "reporter"]
+                            .map(|key| &source[key]);
+                    [name, &state, time, images, missing, reporter, &scope].map(cell)
                 }))
             }
             Self::RemoveSource { source } => {
@@ -97,11 +114,8 @@ impl ApiCommand for InUseCommand {
             }
             Self::Workloads(filters) => filters.list(client),
             Self::ForceDelete { image } => {
-                let ImageReference { repository, reference } =
-                    image.parse().map_err(|error| anyhow!("image {image:?}: {error}"))?;
                 let call = client.call(Method::DELETE, &["in-use", "images"]);
-                let call = call.query("repository", Some(repository.as_str()));
-                let deleted = call.query("reference", Some(&reference.to_string())).send()?;
+                let deleted = call.query("image", Some(image)).send()?;
                 Ok(CommandReport::line(deleted, &format!("deleted {image}")))
             }
         }
@@ -109,29 +123,38 @@ impl ApiCommand for InUseCommand {
 }
 
 impl ReportArguments {
-    /// Sends the images that were in use when the listing `began`.
+    /// Returns the ticket that proves to the registry that the list is not older than this call.
+    fn begin(&self, client: &ApiClient) -> anyhow::Result<Value> {
+        if self.dry_run {
+            return Ok(Value::Null);
+        }
+        let call = client.call(Method::POST, &["in-use", "sources", &self.source, "listings"]);
+        Ok(call.send()?["ticket"].take())
+    }
+
     fn send(
         &self,
         client: &ApiClient,
         images: &UsedImages,
-        began: Instant,
+        ticket: Value,
     ) -> anyhow::Result<CommandReport> {
         let (source, images) = (&self.source, images.to_json());
         ensure!(
             self.allow_empty || !images.is_empty(),
             "found no image, and reported nothing: if the source really uses none, add `--allow-empty`"
         );
-        let age_ms = zot_timing::milliseconds(began.elapsed());
-        let report = json!({ "ageMilliseconds": age_ms, "images": images });
+        let mut report = given([("ticket", ticket)]);
+        report["images"] = images.into();
         if self.dry_run {
             let text = format!("{report:#}\n");
             return Ok(CommandReport::new(report, text));
         }
-        let outcome = client.call(Method::PUT, &["in-use", "sources", source]).body(&report).send()?;
-        let [protected, restored, missing, ignored] =
-            ["protected", "restored", "missing", "ignored"].map(|key| cell(&outcome[key]));
+        let outcome =
+            client.call(Method::PUT, &["in-use", "sources", source]).body(&report).send()?;
+        let [accepted, restored, missing, ignored] =
+            ["accepted", "restored", "missing", "ignored"].map(|key| cell(&outcome[key]));
         let line = format!(
-            "reported {source}: {protected} protected, {restored} restored, {missing} not pullable, {ignored} ignored"
+            "reported {source}: {accepted} accepted, {restored} restored, {missing} not pullable, {ignored} ignored"
         );
         Ok(CommandReport::line(outcome, &line))
     }

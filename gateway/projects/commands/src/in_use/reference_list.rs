@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use zot_oci::{Digest, RepositoryName, Tag};
 
-use super::used_images::{UsedImages, WorkloadName};
+use super::used_images::UsedImages;
 
 const LIST_BYTES_MAX: u64 = 64 << 20;
 
@@ -30,7 +30,10 @@ pub(super) fn read(file: &Path, has_read_stdin: bool) -> anyhow::Result<UsedImag
         (file.display().to_string(), Box::new(opened))
     };
     let mut bytes = Vec::new();
-    input.take(LIST_BYTES_MAX + 1).read_to_end(&mut bytes).with_context(|| format!("read {name}"))?;
+    input
+        .take(LIST_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
+        .with_context(|| format!("read {name}"))?;
     ensure!(
         bytes.len() as u64 <= LIST_BYTES_MAX,
         "{name} has more than {LIST_BYTES_MAX} bytes: split it into several sources"
@@ -55,8 +58,7 @@ pub(super) fn parse(bytes: &[u8]) -> anyhow::Result<UsedImages> {
                 let shown: String = entry.chars().take(SHOWN_CHARACTERS_MAX).collect();
                 format!("line {number}: expected a reference such as `registry.example/app:v1`, found {shown:?}")
             })?;
-            let workload = WorkloadName { name: name.to_owned(), ..WorkloadName::default() };
-            images.add(reference, None, &workload, 1);
+            images.add(reference, None, name);
         }
     }
     Ok(images)
