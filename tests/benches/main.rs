@@ -68,7 +68,7 @@ struct Options {
     /// Size of the model in the scenario `model`, in MiB
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..1 << 24))]
     model_mib: Option<u64>,
-    /// Numbers of images in the stores of the scenarios `gc` and `adoption`
+    /// Numbers of images in the stores of the scenarios `gc`, `in-use` and `adoption`
     #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
     images: Vec<u64>,
     /// Runs one of the two servers only

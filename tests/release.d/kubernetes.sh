@@ -6,6 +6,8 @@ MACHINES=(1 2 3 4)
 # The address of the bridge. Pods find Kubernetes, its DNS and the stores there, and the test finds the ports of services.
 HOST=10.244.0.1
 SERVICES=10.96.0.0/24
+# The address of the service from which machines pull the images of registry.test.
+REGISTRY=10.96.0.10
 
 # Kubernetes has fixed directories, and sets switches of the kernel that hold for the whole machine. It gets copies of both.
 protect_machine() {
@@ -40,7 +42,7 @@ start_control_plane() {
   serve etcd etcd --data-dir etcd
   serve apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address $HOST --cert-dir apiserver --token-auth-file tokens.csv \
     --service-cluster-ip-range $SERVICES --kubelet-preferred-address-types InternalIP --service-account-issuer https://kubernetes.default.svc \
-    --service-account-key-file accounts.key --service-account-signing-key-file accounts.key
+    --service-account-key-file accounts.key --service-account-signing-key-file accounts.key --authorization-mode RBAC
   until_it_works kubectl get --raw /readyz
   serve controllers kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 --flex-volume-plugin-dir plugins \
     --service-account-private-key-file accounts.key --root-ca-file apiserver/apiserver.crt
@@ -82,6 +84,8 @@ disable_apparmor = true
 disable_cgroup = true
 restrict_oom_score_adj = true
 cni = {bin_dir = "/usr/lib/cni", conf_dir = "$home/network"}
+[plugins."io.containerd.grpc.v1.cri".registry.mirrors."registry.test"]
+endpoint = ["http://$REGISTRY:5000"]
 END
   cat >"$home/kubelet.yaml" <<END
 apiVersion: kubelet.config.k8s.io/v1beta1

@@ -31,6 +31,7 @@ mod front;
 mod hostile;
 mod http_caching;
 mod immutable_tags;
+mod in_use;
 mod last_modified;
 mod limits;
 mod lint;

@@ -7,6 +7,7 @@ use zot_auth::ClientPeer;
 use zot_oci::Digest;
 
 use super::{
+    in_use::references::RuntimeReference,
     request::{condition, content_range, forwarded, id::RequestIds},
     route::{PageRoute, Route},
     uri::{
@@ -26,6 +27,7 @@ pub fn read_request(target: &Uri, headers: &HeaderMap, peer: &Arc<ClientPeer>) {
     if let Ok(query) = QueryParameters::parse(target.query()) {
         for value in query.all("last") {
             assert_eq!(decode_query(&encode_query(value)).as_deref(), Ok(value));
+            let _ = RuntimeReference::parse(value);
         }
     }
     let (text, digest) = (|name| headers.get(name)?.to_str().ok(), Digest::sha256(b""));

@@ -8,6 +8,7 @@ pub(crate) mod extensions;
 pub(crate) mod fleet;
 pub(crate) mod garbage;
 pub(crate) mod guests;
+mod in_use;
 mod leases;
 mod lists;
 mod mixed;
@@ -54,6 +55,7 @@ scenarios! {
     "gc",
     "images deleted from large stores: how soon their space is free, and how pushes and pulls slow down",
     garbage::run;
+    "in-use", "a fleet reports its images: the CVE query, and a retention policy that keeps nothing else", in_use::run;
     "export", "`zot export` beside a plain copy of the same bytes, and `zot import`", export::run;
     "adoption", "Distribution's storage on a disk: the time until it is served, and memory", adoption::run;
     "large", "16 large transfers in flight, and with --full one huge push: memory", pushes::large;

@@ -191,3 +191,38 @@ async fn an_administrator_accepts_an_image_that_waits() {
     browser.confirm_in_live_part("[data-accept]").await;
     wait::until("clients get it", async || pull().await.body == new.manifest.bytes).await;
 }
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn a_vulnerability_leads_to_its_workloads_and_a_deletion_asks_twice() {
+    let browser = Chromium::start().await;
+    let (sandbox, _scanner) = sandbox().await;
+    let (client, url) = (sandbox.client(), sandbox.url());
+    let images = ["v1.9", "v1.10", "gone"].map(|tag| {
+        let reference = format!("{}/team/app:{tag}", url.trim_start_matches("http://"));
+        json!({"reference": reference, "workloads": ["shop/Deployment/checkout", "logistics/CronJob/nightly-export"]})
+    });
+    let report = client
+        .put("/zot/api/v1/in-use/sources/prod-eu")
+        .body(json!({ "images": images }).to_string());
+    report.header("content-type", "application/json").await.expect(200);
+    for width in [390, 1440] {
+        browser.emulate(width, 900).await;
+        browser.open(&format!("{url}/explore?search=CVE-2026-1234")).await;
+        browser.click("main a[href^='/in-use?vulnerability']").await;
+        browser.shows("main .cards", "shop/Deployment/checkout").await;
+        browser.assert_fits().await;
+        browser.keep_picture(&format!("in-use-{width}")).await;
+    }
+    browser.click("main .cards a.name").await;
+    browser.click("[data-delete-tags]").await;
+    browser.agree().await;
+    client.get_manifest("team/app", "v1.9").await.expect(200);
+    browser.agree().await;
+    browser.until("location.search.includes('deleted=v1.9')").await;
+    client.get_manifest("team/app", "v1.9").await.expect(404);
+    browser.open(&format!("{url}/in-use")).await;
+    browser.click("[aria-label='Remove prod-eu']").await;
+    browser.agree().await;
+    browser.shows("main", "Found no image in use").await;
+}

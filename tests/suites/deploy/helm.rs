@@ -425,3 +425,25 @@ fn the_files_for_kubernetes_are_made_from_the_chart() {
         assert!(is_same, "deploy/kubernetes/{name} is older than the chart: run deploy/manifests");
     }
 }
+
+#[test]
+#[ignore = "needs Helm and kubeconform"]
+fn the_reporter_only_lists_and_needs_no_registry_in_its_cluster() {
+    let chart = Chart::new();
+    let values =
+        "reporter: {enabled: true, only: true, registry: 'https://r.test', login: robot+a+b";
+    assert!(chart.refusal(&format!("{values}}}")).contains("reporter.source"));
+    for (more, role, login) in [
+        ("customResources: [argoproj.io/v1alpha1/rollouts]", "ClusterRole", "serviceAccountToken"),
+        ("namespaces: [shop], passwordSecret: robot, caSecret: ca", "Role", "secret"),
+    ] {
+        let objects = chart.objects(&format!("{values}, source: prod, {more}}}"));
+        let kinds: Vec<&str> = objects.iter().map(|it| it["kind"].as_str().unwrap()).collect();
+        assert_eq!(kinds, ["ServiceAccount", role, &format!("{role}Binding"), "CronJob"]);
+        assert!(
+            objects[1]["rules"].as_array().unwrap().iter().all(|it| it["verbs"] == json!(["list"]))
+        );
+        let pod = &objects[3]["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+        assert!(pod["volumes"][0]["projected"]["sources"][0][login].is_object(), "{pod}");
+    }
+}

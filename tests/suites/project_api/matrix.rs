@@ -23,7 +23,7 @@ const USERS: [(char, &str); 9] = [
 ];
 
 /// A request, its body, and the callers who may send it. Besides the users, `b` is a robot that
-/// pushes, `k` is the owner with an API key, `x` is the owner with a key that has scopes, and `-`
+/// pushes and reports, `k` is the owner with an API key, `x` is the owner with a key that has scopes, and `-`
 /// has no login. `URL` is that of a webhook receiver.
 const TABLE: &[(&str, &str, &str)] = &[
     ("GET /openapi.json", "", "gadmowisrbkx-"),
@@ -74,15 +74,24 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("POST /apply?dryRun=true", r#"{"projects": [{"name": "team"}]}"#, "admoirk"),
     ("POST /apply", r#"{"projects": [{"name": "team", "description": "text"}]}"#, "ork"),
     ("GET /export?project=team", "", "admoirk"),
+    ("POST /in-use/sources/prod/listings", "", "b"),
+    ("PUT /in-use/sources/prod", REPORT, "b"),
+    ("GET /in-use/sources", "", "gadmowisrbkx"),
+    ("GET /in-use/images?image=team/app", "", "gadmoirbkx"),
+    ("DELETE /in-use/sources/prod", "", "morbk"),
+    ("DELETE /in-use/images?image=team/app:v1", "", "morkx"),
 ];
+
+const REPORT: &str = r#"{"images": [{"reference": "team/app:v1", "workloads": ["web"]}]}"#;
 
 /// The state before each request.
 fn document(url: &str) -> Value {
     let mut members: Vec<Value> =
         USERS[..5].iter().map(|(_, name)| json!({"user": name, "role": name})).collect();
     members.push(json!({"user": "web", "role": "owner", "repositories": ["web/**"]}));
-    let robots = ["ci", "old"]
-        .map(|name| json!({"name": name, "scopes": [{"actions": ["read", "create"]}]}));
+    let robots = ["ci", "old"].map(
+        |name| json!({"name": name, "scopes": [{"actions": ["read", "create", "reportUse"]}]}),
+    );
     let webhooks = json!([{"name": "ci", "url": url}]);
     json!({
         "roles": [{"name": "spare", "actions": ["read"]}],
@@ -132,6 +141,11 @@ async fn every_caller_may_do_what_the_table_says() {
             let reply = api.send((name, password), request, &body).await;
             let is_hidden = *letter == 's' && body["name"].is_null() && request.contains("team")
                 || "sb".contains(*letter) && request.contains("empty");
+            let is_hidden = match *request {
+                "GET /in-use/images?image=team/app" => true,
+                "DELETE /in-use/sources/prod" => "gdwsx".contains(*letter),
+                _ => is_hidden && !request.starts_with("DELETE /in-use"),
+            };
             let is_expected = match reply.status.as_u16() {
                 status if allowed.contains(*letter) => status < 300,
                 401 => *letter == '-',
@@ -140,6 +154,13 @@ async fn every_caller_may_do_what_the_table_says() {
                 _ => false,
             };
             assert!(is_expected, "{request} {body} by {letter}: {} {}", reply.status, reply.text());
+            if reply.status.is_success() && request.starts_with("DELETE /in-use") {
+                push(&client, ROOT, "team/app:v1", 1).await.expect(201);
+                let login = ("robot+team+ci", &*secret(robot.json(), "secret"));
+                api.send(login, "PUT /in-use/sources/prod", &REPORT.parse().unwrap())
+                    .await
+                    .expect(200);
+            }
             if reply.status.is_success() && !request.starts_with("GET") {
                 api.send(ROOT, reset, &document).await.expect(200);
             }

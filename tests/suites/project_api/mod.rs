@@ -14,12 +14,12 @@ use zot_tests::{Client, Image, PASSWORDS, Reply, digest_of, repository, shapes::
 /// A name and a password.
 type Login<'a> = (&'a str, &'a str);
 
-const ROOT: Login<'_> = ("root", "secret");
-const ALICE: Login<'_> = ("alice", "secret");
-const BOB: Login<'_> = ("bob", "secret");
+pub(crate) const ROOT: Login<'_> = ("root", "secret");
+pub(crate) const ALICE: Login<'_> = ("alice", "secret");
+pub(crate) const BOB: Login<'_> = ("bob", "secret");
 
 /// A registry with projects, whose administrator is `root`.
-fn settings(projects: Value) -> Settings {
+pub(crate) fn settings(projects: Value) -> Settings {
     let admin = json!({"users": ["root"], "actions": ["read", "create", "update", "delete"]});
     Settings::default()
         .set("/http/auth", json!({"htpasswd": {"path": PASSWORDS}, "apikey": true}))
@@ -33,7 +33,12 @@ fn example(name: &str) -> String {
 }
 
 /// Pushes an image. Returns the first refusal, or the response to the manifest.
-async fn push(client: &Client, (user, password): Login<'_>, name: &str, seed: u64) -> Reply {
+pub(crate) async fn push(
+    client: &Client,
+    (user, password): Login<'_>,
+    name: &str,
+    seed: u64,
+) -> Reply {
     let ((repository, tag), image) = (name.split_once(':').unwrap(), Image::small(seed));
     for blob in image.blobs() {
         let path = format!("/v2/{repository}/blobs/uploads/?digest={}", digest_of(blob));

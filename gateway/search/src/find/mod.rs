@@ -8,7 +8,7 @@ mod pasted;
 mod rank;
 mod untagged_images;
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 
 use zot_contract::UserName;
 use zot_oci::{Digest, RepositoryName, Tag};
@@ -97,11 +97,11 @@ pub(crate) struct ImageFilter {
     pub(crate) is_trusted: bool,
     pub(crate) is_bookmarked: Option<bool>,
     pub(crate) is_starred: Option<bool>,
-    pub(crate) in_use: Option<std::sync::Arc<UsedDigests>>,
+    pub(crate) in_use: Option<Arc<UsedDigests>>,
 }
 
 /// The manifests that are in use, by repository.
-pub type UsedDigests = std::collections::HashMap<RepositoryName, Vec<Digest>>;
+pub type UsedDigests = HashMap<RepositoryName, Vec<Digest>>;
 
 impl ImageFilter {
     fn admit_platforms(&self, platforms: &[IndexedPlatform]) -> bool {

@@ -185,6 +185,7 @@ impl Filter {
             os,
             arch,
             is_trusted: false,
+            in_use: None,
             is_signed: has_to_be_signed.unwrap_or_default(),
             is_bookmarked,
             is_starred,

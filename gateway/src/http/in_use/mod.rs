@@ -2,7 +2,7 @@
 
 mod api;
 mod images;
-mod references;
+pub(super) mod references;
 mod reports;
 mod sources;
 

@@ -46,3 +46,20 @@ fn placeholders_that_cannot_work_are_reported() {
         assert!(found.contains(fragment), "{found}");
     }
 }
+
+#[test]
+fn reporting_is_granted_only_by_names_and_plain_patterns() {
+    let named = json!({"users": ["a"], "actions": ["reportUse"]});
+    let mut conditional = named.clone();
+    conditional["conditions"] = json!([{"expression": "true"}]);
+    assert_eq!(warnings(&json!({"repositories": {"**": {"policies": [named]}}})), "");
+    for (pattern, policies) in [
+        ("**", json!({"defaultPolicy": ["reportUse"]})),
+        ("**", json!({"anonymousPolicy": ["reportUse"]})),
+        ("**", json!({"policies": [conditional]})),
+        ("${username}/**", json!({"policies": [named]})),
+    ] {
+        let found = problems(&config(&json!({"repositories": {pattern: policies}}))).concat();
+        assert!(found.contains("`reportUse`"), "{found}");
+    }
+}
