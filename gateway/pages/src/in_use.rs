@@ -63,11 +63,15 @@ pub fn images_in_use(
     sources: &[UseSourceView],
 ) -> String {
     let silent = sources.iter().filter(|it| it.source.is_silent).count() as u64;
+    let missing: u64 = sources.iter().map(|it| it.source.missing).sum();
     let content = html! {
         h1 { "Images in use" }
         p.quiet { "Clusters and hosts report what they run with " code { "zot in-use" } ". Retention and garbage collection keep these images." }
         @if silent > 0 {
             div.notice.doubtful { p { a href="#sources" { (format::count(silent, "source is", "sources are")) " silent" } ". Retention is paused there, and this list may be outdated." } }
+        }
+        @if missing > 0 {
+            div.notice.removed { p { a href="#sources" { (format::count(missing, "image is", "images are")) " running, but no longer pullable" } ". No search finds such images." } }
         }
         form.filters action="/in-use" {
             label { "Image " input name="image" value=(query.image) placeholder="team/app:v1"; }
@@ -158,7 +162,7 @@ fn source_row(frame: &PageFrame, UseSourceView { source, may_remove }: &UseSourc
             td {
                 @if *may_remove {
                     button.danger data-delete={ "/zot/api/v1/in-use/sources/" (link::encoded(&source.name)) }
-                        data-name={ "the source " (source.name) ", and let retention remove its images" } aria-label={ "Remove " (source.name) } hidden { "Remove" }
+                        data-name={ "the source " (source.name) ", and let retention remove its images at once, even if they still run" } aria-label={ "Remove " (source.name) } hidden { "Remove" }
                 }
             }
         }

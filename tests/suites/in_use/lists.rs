@@ -8,15 +8,14 @@ use super::{assert_has, run, used};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_is_read_as_people_save_it() {
     let sandbox = Sandbox::start().await;
-    let expected =
-        json!([{"reference": "[::1]:5000/b", "workloads": ["web"]}, {"reference": "r.test/a:v1"}]);
-    let windows = "\u{feff}r.test/a:v1\r\nweb=[::1]:5000/b\r\n";
+    let expected = json!([{"reference": "[::1]:5000/b:1", "workloads": ["web"]}, {"reference": "r.test/a:v1"}]);
+    let windows = "\u{feff}r.test/a:v1\r\nweb=[::1]:5000/b:1\r\n";
     for list in [
         windows.as_bytes(),
         &windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>(),
-        b"r.test/a:v1 web=[::1]:5000/b\tr.test/a:v1",
-        br#"["r.test/a:v1","web=[::1]:5000/b"]"#,
-        b"---\n# Supported\n- docker://r.test/a:v1  # until May\n\n- 'web=[::1]:5000/b'\n",
+        b"r.test/a:v1 web=[::1]:5000/b:1\tr.test/a:v1",
+        br#"["r.test/a:v1","web=[::1]:5000/b:1"]"#,
+        b"---\n# Supported\n- docker://r.test/a:v1  # until May\n\n- 'web=[::1]:5000/b:1'\n",
     ] {
         let printed = run(&sandbox.url(), "report hosts - --dry-run", list).unwrap();
         assert_eq!(printed.parse::<Value>().unwrap()["images"], expected);
@@ -37,6 +36,7 @@ async fn a_faulty_list_leaves_the_previous_report() {
         (&b"# nothing\n"[..], "--allow-empty"),
         (b"app:v2\nError: refused", "line 2"),
         (b"app:<none>", "line 1"),
+        (b"app v1", "needs a tag"),
         (b"0123456789ab", "image ID"),
         (b"app:v2\xff", "UTF-8"),
     ] {

@@ -222,6 +222,7 @@ async fn list_images(call: &HandlerContext<'_>, query: &ApiQuery) -> Result<Valu
         cursor: text("cursor")?,
     };
     let found = search_images(call, &wanted, limit).await?;
+    let missing: u64 = sources::list_sources(call).await?.iter().map(|it| it.source.missing).sum();
     let images = found.images.iter().map(|UsedImageView { repository, used, refusal }| {
         let named = used.named.iter().map(|it| json!({ "source": it.source, "name": it.name }));
         json!({
@@ -235,7 +236,7 @@ async fn list_images(call: &HandlerContext<'_>, query: &ApiQuery) -> Result<Valu
         })
     });
     Ok(
-        json!({ "images": images.collect::<Value>(), "unscanned": found.unscanned, "next": found.next }),
+        json!({ "images": images.collect::<Value>(), "unscanned": found.unscanned, "missing": missing, "next": found.next }),
     )
 }
 

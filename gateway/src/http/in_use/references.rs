@@ -41,7 +41,7 @@ impl<'a> RuntimeReference<'a> {
         let path = if is_official { format!("library/{path}") } else { path.to_owned() };
         let pulled = upstreams.here(host, &path).unwrap_or(path).parse().ok();
         let mut names = Vec::from_iter(pulled);
-        names.extend(self.host.is_none().then(|| self.path.clone()));
+        names.push(self.path.clone());
         names.dedup();
         names
     }
@@ -56,7 +56,7 @@ mod tests {
         let pinned = format!("r.example/app:v1@sha256:{}", "a".repeat(64));
         for (text, names, tag) in [
             ("nginx", "library/nginx nginx", Some("latest")),
-            ("index.docker.io/nginx:1", "library/nginx", Some("1")),
+            ("index.docker.io/nginx:1", "library/nginx nginx", Some("1")),
             ("team/app:v1", "team/app", Some("v1")),
             ("localhost/app", "app", Some("latest")),
             ("[::1]:5000/team/app:v1", "team/app", Some("v1")),

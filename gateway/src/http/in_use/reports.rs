@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use zot_auth::authz::RepositoryAction;
+use zot_config::{PatternUse, RepositoryPattern};
 use zot_contract::{
     REPORTED_IMAGES_MAX, RegistryError, ReportStep, ReportedImage, ScopeRule, UseReport, UseSource,
 };
@@ -81,12 +82,15 @@ pub(super) async fn replace(
     let ticket = ticket.map_or(Ok(0), |ticket| ticket.parse().map(NonZeroU64::get));
     let ticket = ticket.map_err(|_| invalid("ticket: expected that of a listing".to_owned()))?;
     let scope = require_scope(call).await?;
+    // Nodes read the patterns of projects as access rules, in which no class matches a slash.
+    let compile = |rule: &ScopeRule| RepositoryPattern::new(&rule.pattern, PatternUse::AccessRule);
+    let patterns: Vec<_> = scope.iter().flat_map(compile).collect();
     let mut report = UseReport { scope, ticket, ..empty_report(call, ReportStep::Replace, source) };
     let (mut ignored, mut warnings) = (0, Vec::new());
     for (index, entry) in images.into_iter().enumerate() {
         let entry: ReportEntry = serde_json::from_value(entry)
             .map_err(|error| invalid(format!("images[{index}]: {error}")))?;
-        let translated = entry.translate(call).unwrap_or_else(|reason| {
+        let translated = entry.translate(call, &patterns).unwrap_or_else(|reason| {
             if warnings.len() < WARNINGS_MAX {
                 let shown: String = entry.reference.chars().take(SHOWN_CHARACTERS_MAX).collect();
                 warnings.push(format!("{shown} is not protected: {reason}"));
@@ -95,6 +99,9 @@ pub(super) async fn replace(
         });
         ignored += usize::from(translated.is_empty());
         report.images.extend(translated);
+    }
+    if entries > 0 && ignored == entries {
+        warnings.push("the report protects nothing: check the references, and where the login has `reportUse`".to_owned());
     }
     let stored = send(call, &report).await?.unwrap_or_default();
     let missing = stored.missing_images.iter();
@@ -111,12 +118,20 @@ pub(super) async fn replace(
 impl ReportEntry {
     /// The images that it protects. An error is only a warning: Kubernetes accepts any text as an
     /// image, and one pod must not fail the report of its cluster.
-    fn translate(&self, call: &HandlerContext<'_>) -> Result<Vec<ReportedImage>, &'static str> {
+    fn translate(
+        &self,
+        call: &HandlerContext<'_>,
+        scope: &[RepositoryPattern],
+    ) -> Result<Vec<ReportedImage>, &'static str> {
         let reference =
             RuntimeReference::parse(&self.reference).ok_or("it is no image reference")?;
         let is_here = reference.host.is_some_and(|host| is_own_host(call, host));
         let mut repositories = reference.repositories(&call.options.namespaces);
-        repositories.retain(|name| call.permit.may(RepositoryAction::ReportUse, name, None));
+        let is_unambiguous = repositories.len() == 1;
+        repositories.retain(|name| {
+            call.permit.may(RepositoryAction::ReportUse, name, None)
+                && scope.iter().any(|pattern| pattern.matches(name.as_str()))
+        });
         if is_here && repositories.is_empty() {
             return Err("the login lacks `reportUse` on its repository");
         }
@@ -128,7 +143,7 @@ impl ReportEntry {
                 tag: reference.tag.clone(),
                 digest: reference.digest.or(self.digest),
                 workloads: self.workloads.clone(),
-                is_expected: is_here && !is_private,
+                is_expected: is_here && is_unambiguous && !is_private,
             };
             // A runtime may name another digest than the pinned one, but pulls only that.
             if self.digest.is_some() && self.digest != image.digest {

@@ -1,11 +1,12 @@
 //! Finds the images of a Kubernetes cluster: those that pods run, and those that templates would
 //! start after a scale-up, a rollback or a schedule.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use clap::Args;
 use serde_json::Value;
+use zot_process::output;
 
 use super::{
     api_server::{ApiServer, ApiServerArguments},
@@ -57,6 +58,7 @@ pub struct KubernetesArguments {
 #[derive(Default)]
 pub(super) struct ClusterImages {
     pub(super) images: UsedImages,
+    namespaces: BTreeSet<String>,
     /// The topmost controller of each object that has one, except for pods.
     controllers: BTreeMap<String, String>,
 }
@@ -82,6 +84,12 @@ impl KubernetesArguments {
                 listed.with_context(|| format!("reported nothing: cannot list {path}"))?;
             }
         }
+        // The API server does not refuse a misspelt namespace.
+        for name in self.namespace.iter().filter(|name| !cluster.namespaces.contains(*name)) {
+            output::print_stderr(format_args!(
+                "warning: namespace {name} has no workloads: check its name"
+            ));
+        }
         Ok(cluster.images)
     }
 }
@@ -89,6 +97,7 @@ impl KubernetesArguments {
 impl ClusterImages {
     pub(super) fn add(&mut self, kind: &str, object: &Value) {
         let workload = self.workload_of(kind, &object["metadata"]);
+        self.namespaces.extend(object["metadata"]["namespace"].as_str().map(str::to_owned));
         if kind == "Pod" {
             self.add_pod_spec(&object["spec"], &object["status"], &workload);
         } else {

@@ -45,7 +45,8 @@ pub enum InUseCommand {
     },
     /// List the sources, with the time of their last report.
     Sources,
-    /// Remove a source. It no longer protects images or pauses retention.
+    /// Remove a source. Its images lose their protection at once, so to replace a source, report under
+    /// the new name first.
     RemoveSource {
         /// The source.
         source: String,
@@ -85,29 +86,10 @@ impl ApiCommand for InUseCommand {
                 )
             }
             Self::Kubernetes { report, cluster } => {
-                let (server, ticket) = (ApiServer::new(&cluster.server)?, report.begin(client)?);
+                let (server, ticket) = (ApiServer::new(&cluster.server)?, report.begin(client));
                 report.send(client, &client.runtime.block_on(cluster.list_images(&server))?, ticket)
             }
-            Self::Sources => {
-                let sources = client.get(&["in-use", "sources"])?["sources"].take();
-                let heading = [
-                    "SOURCE",
-                    "STATE",
-                    "LAST REPORT",
-                    "IMAGES",
-                    "NOT PULLABLE",
-                    "REPORTER",
-                    "REPOSITORIES",
-                ];
-                Ok(CommandReport::table(sources, heading, |source| {
-                    let state = json!(if source["silent"] == true { "silent" } else { "ok" });
-                    let scope = entries(&source["scope"]).map(|it| it["pattern"].clone()).collect();
-                    let [name, time, images, missing, reporter] =
-                        ["name", "reportedAt", "images", "missing", "reporter"]
-                            .map(|key| &source[key]);
-                    [name, &state, time, images, missing, reporter, &scope].map(cell)
-                }))
-            }
+            Self::Sources => list_sources(client),
             Self::RemoveSource { source } => {
                 let removed = client.call(Method::DELETE, &["in-use", "sources", source]).send()?;
                 Ok(CommandReport::line(removed, &format!("removed source {source}")))
@@ -122,14 +104,37 @@ impl ApiCommand for InUseCommand {
     }
 }
 
+fn list_sources(client: &ApiClient) -> anyhow::Result<CommandReport> {
+    let sources = client.get(&["in-use", "sources"])?["sources"].take();
+    let heading =
+        ["SOURCE", "STATE", "LAST REPORT", "IMAGES", "NOT PULLABLE", "REPORTER", "REPOSITORIES"];
+    let mut report = CommandReport::table(sources, heading, |source| {
+        let [name, time, images, missing, reporter] =
+            ["name", "reportedAt", "images", "missing", "reporter"].map(|key| &source[key]);
+        let state = if time.is_null() { "no report yet" } else { "ok" };
+        let state = json!(if source["silent"] == true { "silent" } else { state });
+        let scope: Value = entries(&source["scope"]).map(|it| it["pattern"].clone()).collect();
+        [name, &state, time, images, missing, reporter, &scope].map(cell)
+    });
+    for source in entries(&report.json) {
+        for image in entries(&source["missingImages"]).map(cell) {
+            report.text +=
+                &format!("{}: {image} is running, but no longer pullable\n", cell(&source["name"]));
+        }
+    }
+    Ok(report)
+}
+
 impl ReportArguments {
     /// Returns the ticket that proves to the registry that the list is not older than this call.
-    fn begin(&self, client: &ApiClient) -> anyhow::Result<Value> {
+    fn begin(&self, client: &ApiClient) -> Value {
         if self.dry_run {
-            return Ok(Value::Null);
+            return Value::Null;
         }
         let call = client.call(Method::POST, &["in-use", "sources", &self.source, "listings"]);
-        Ok(call.send()?["ticket"].take())
+        // While one node is down, a report without a ticket still protects the images of the others.
+        // Any lasting error comes again with the report.
+        call.send().map(|mut listing| listing["ticket"].take()).unwrap_or_default()
     }
 
     fn send(

@@ -49,12 +49,14 @@ pub(super) fn parse(bytes: &[u8]) -> anyhow::Result<UsedImages> {
         let separates = |it: char| it.is_whitespace() || ",;\"'\u{feff}".contains(it);
         // The rest of the punctuation of a list in JSON or YAML.
         let is_entry = |word: &&str| !word.chars().all(|it| "[]-".contains(it));
-        for entry in line.split(separates).filter(is_entry) {
+        let entries = line.split(separates).filter(is_entry);
+        let is_alone = entries.clone().count() == 1;
+        for entry in entries {
             let (name, reference) = entry.rsplit_once('=').unwrap_or(("", entry));
             let schemes = ["docker://", "docker-pullable://", "oci://"];
             let bare = schemes.iter().find_map(|scheme| reference.strip_prefix(scheme));
             let reference = bare.unwrap_or(reference);
-            validate(reference).with_context(|| {
+            validate(reference, is_alone).with_context(|| {
                 let shown: String = entry.chars().take(SHOWN_CHARACTERS_MAX).collect();
                 format!("line {number}: expected a reference such as `registry.example/app:v1`, found {shown:?}")
             })?;
@@ -75,7 +77,7 @@ fn decode(bytes: &[u8]) -> Option<String> {
     char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
-fn validate(reference: &str) -> anyhow::Result<()> {
+fn validate(reference: &str, is_alone: bool) -> anyhow::Result<()> {
     // `docker ps` shows the ID once the tag has moved to another image.
     let id = reference.trim_start_matches("sha256:");
     ensure!(
@@ -95,5 +97,8 @@ fn validate(reference: &str) -> anyhow::Result<()> {
         name = before;
     }
     name.parse::<RepositoryName>()?;
+    // The columns `app v1` would otherwise protect `app:latest` and `v1:latest`.
+    let has_version = reference.rsplit('/').next().is_some_and(|last| last.contains(':'));
+    ensure!(is_alone || has_version, "beside other entries, it needs a tag or a digest");
     Ok(())
 }

@@ -33,14 +33,19 @@ impl WorkloadFilters {
             .flag("blocked", self.blocked)
             .query("limit", Some("1000"));
         let (mut images, mut unscanned, mut cursor) = (Vec::new(), 0, Value::Null);
-        loop {
+        let missing = loop {
             let mut page = call.clone().query("cursor", cursor.as_str()).send()?;
             images.extend(entries(&page["images"]).cloned());
             unscanned += page["unscanned"].as_u64().unwrap_or_default();
             cursor = page["next"].take();
             if !cursor.is_string() {
-                break;
+                break page["missing"].as_u64().unwrap_or_default();
             }
+        };
+        if missing > 0 {
+            output::print_stderr(format_args!(
+                "warning: running images that the registry no longer has, and cannot search: {missing}. `zot in-use sources` names them"
+            ));
         }
         if unscanned > 0 {
             output::print_stderr(format_args!(
