@@ -97,6 +97,22 @@ groups:
           summary: "Retention is on hold in {{ $value }} repositories of {{ $labels.store }}: it would remove most tags, or a rule is faulty"
           action: Run `zot retention plan` to see them. Correct the policy in `storage.retention` or in the project, or run `zot retention confirm CONFIG REPOSITORY` if it is right.
 
+      - alert: ZotUseSourceSilent
+        expr: max by (job) (zot_use_sources{state="silent"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Retention is paused, because {{ $value }} sources do not report their images in use"
+          action: Run `zot in-use sources`, and check their reporters. Remove a source that is gone with `zot in-use remove-source NAME`.
+
+      - alert: ZotRunningImageMissing
+        expr: max by (job) (zot_use_missing_images) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Images are running, but no longer pullable"
+          action: Run `zot in-use sources` to see them. Restore or push them again before their workloads move to other machines.
+
       - alert: ZotCopiesFail
         expr: sum by (registry) (zot_copies_failing) > 0
         for: 1h

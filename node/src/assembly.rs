@@ -69,6 +69,8 @@ pub struct StorageNode {
     private_copies: Arc<PrivateCopies>,
     /// The replication with other sites and targets, if that is configured.
     replicator: Option<Arc<Replicator>>,
+    /// The images that workloads use.
+    pub(crate) image_use: Arc<zot_image_use::UseTracker>,
     /// The sinks and webhooks of events.
     events: Arc<EventHub>,
     /// The repositories of this node, if it belongs to a cluster.
@@ -156,12 +158,16 @@ impl StorageNode {
         // repository belongs to.
         let pull_through = Arc::new(upstreams::open(registry, Arc::clone(&routed), config, tasks)?);
         let registry: Arc<dyn Registry> = Arc::clone(&pull_through) as _;
+        let image_use =
+            stores::image_use::protect(config, &routed, &pull_through, ownership, &mut stores);
         let all = stores.iter().map(|store| store.engine.clone()).collect();
         let replicated =
             ReplicatedStores { routed, all, owns: ownership_filter(ownership.cloned()) };
         let replicator = Replicator::open(config, replicated, tasks)
             .map_err(|error| OpenStoreError::new("extensions.replication", error))?;
-        let registry = replicator.iter().fold(registry, |registry, it| it.around(registry));
+        replicator.iter().for_each(|it| it.share_use(&image_use));
+        let registry =
+            image_use.around(replicator.iter().fold(registry, |inner, it| it.around(inner)));
         let journal = JobJournal::default();
         let each: Vec<_> = stores.iter().map(OpenedStore::collecting).collect();
         let registry = RetentionPreviews::around(registry, &each, &numbers, &projects, &journal);
@@ -182,6 +188,7 @@ impl StorageNode {
             pull_through,
             private_copies,
             replicator,
+            image_use,
             events,
             ownership: ownership.cloned(),
             scans,

@@ -76,5 +76,6 @@ mod tidy;
 mod tls;
 mod traces;
 mod uploads;
+mod used_images;
 mod webhooks;
 mod wire;

@@ -122,7 +122,7 @@ impl NodeAdministration {
                 responses.item(&item).await?;
             }
         }
-        let RetentionResult { tags, held, disputed, .. } = outcome?;
+        let RetentionResult { tags, held, disputed, waiting, .. } = outcome?;
         let place = store.location();
         if held > 0 {
             responses
@@ -137,6 +137,12 @@ impl NodeAdministration {
                     "{place}: retention is paused in {disputed} of the repositories, because the nodes have different rules: see `zot doctor`"
                 ))
                 .await?;
+        }
+        if waiting > 0 {
+            let remark = format!(
+                "{place}: {waiting} of the removals wait for the next report of every source of images in use: see `zot in-use sources`"
+            );
+            responses.remark(remark).await?;
         }
         if tags > 0 {
             responses.remark(format!("{place}: retention policies removed {tags} tags")).await?;

@@ -115,8 +115,10 @@ impl Job for TrimCopies {
             if store.garbage.is_some() && !store.removes_garbage() {
                 continue;
             }
-            let TrimmedCopies { tags, bytes } =
-                CacheEviction::new(&store.engine).trim_copies().await?;
+            let TrimmedCopies { tags, bytes } = CacheEviction::new(&store.engine)
+                .with_usage(store.retention.collector.usage.clone())
+                .trim_copies()
+                .await?;
             trimmed = TrimmedCopies { tags: trimmed.tags + tags, bytes: trimmed.bytes + bytes };
         }
         let TrimmedCopies { tags, bytes } = trimmed;

@@ -55,6 +55,8 @@ impl Job for MeasureStores {
     async fn run(&self, _: &JobContext) -> Result<JobReport, BoxError> {
         let disks = self.disks.clone();
         spawn_blocking(move || DiskSpace::show(&disks)).await??;
+        // The metrics keep their values during an outage, which has its own alert.
+        self.node.image_use.sources().await.ok();
         self.measure_repositories().await.map(|()| JobReport::nothing())
     }
 }

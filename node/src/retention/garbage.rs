@@ -190,6 +190,7 @@ impl GarbageSettings {
             false
         };
         let is_retained = |name: &RepositoryName| owns(name) && is_agreed(name);
+        let retention = retention.begin_run().await?;
         let retained = retention.retain(&policies, &is_retained).await;
         if policies.is_dry_run() {
             return Ok(retained?);
@@ -202,6 +203,7 @@ impl GarbageSettings {
         let mut retained = retained?;
         self.held.store(retained.held, Ordering::Relaxed);
         retained.collected += collected;
+        retained.waiting = retention.end_run(&is_collected).await?;
         retained.disputed = disputed.load(Ordering::Relaxed);
         Ok(retained)
     }

@@ -9,7 +9,7 @@ use zot_contract::{
     Result, RetentionPreview, RetentionRemoval,
 };
 use zot_macros::boxed;
-use zot_maintenance::{Retention, RetentionRules as _};
+use zot_maintenance::{Retention, RetentionRules as _, TagDecision};
 use zot_oci::RepositoryName;
 use zot_projects::ProjectDirectory;
 use zot_runtime::schedule::JobJournal;
@@ -89,6 +89,17 @@ impl RetentionPreviews {
         preview.held_until_unix_ms = held_until(hold, &decisions);
         for (decision, bytes) in decisions.into_iter().zip(freed) {
             let is_tag = decision.tag.is_some();
+            preview.kept_in_use += u64::from(decision.is_in_use());
+            if decision.is_in_use() && preview.in_use.len() < PREVIEWED_REMOVALS_MAX {
+                let TagDecision { tag, digest, reason, pushed_unix_ms, .. } = decision.clone();
+                preview.in_use.push(RetentionRemoval {
+                    tag,
+                    digest,
+                    reason,
+                    pushed_unix_ms,
+                    bytes,
+                });
+            }
             if decision.keeps {
                 preview.kept_tags += u64::from(is_tag);
                 continue;

@@ -10,7 +10,7 @@ use zot_contract::{BoxError, RegistryError, TagProtection};
 use zot_macros::boxed;
 use zot_oci::{RepositoryName, Tag};
 use zot_projects::{ImmutableTagMatcher, ProjectDirectory};
-use zot_storage::{Error, ImmutableTagRules, format::FORMAT};
+use zot_storage::{Error, ImmutableTagRules, format::SCHEMA_WITH_LEASES};
 
 use super::OpenedStore;
 use crate::{RepositoryOwnership, shared_rules::SharedRules};
@@ -87,7 +87,7 @@ impl NodeTagRules {
     }
 
     fn check_members(&self) -> Result<(), Error> {
-        self.members.as_ref().map_or(Ok(()), |members| members.check_format(FORMAT))
+        self.members.as_ref().map_or(Ok(()), |members| members.check_format(SCHEMA_WITH_LEASES))
     }
 }
 

@@ -9,6 +9,7 @@ mod drivers;
 mod handover;
 mod identity;
 mod identity_object;
+pub(crate) mod image_use;
 pub(crate) mod immutable_tags;
 mod leases;
 mod local;

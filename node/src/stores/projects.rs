@@ -8,7 +8,7 @@ use zot_contract::{BoxError, CallContext};
 use zot_macros::boxed;
 use zot_projects::{ProjectDirectory, StoredProjects, stored_projects, wait_for_projects};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
-use zot_storage::{Engine, Error, ProjectWriteCheck, format::FORMAT};
+use zot_storage::{Engine, Error, ProjectWriteCheck, format::SCHEMA_WITH_LEASES};
 
 use super::{MarkerStore, OpenedStore, StoreUser};
 use crate::{OpenStoreError, RepositoryOwnership, errors::UnenforcedProjects};
@@ -69,7 +69,7 @@ pub(crate) fn write_check(
             let reason = "set `projects.enable` for every node, and restart them";
             return Err(Error::remote("change projects on a node that has them off", reason));
         }
-        members.as_ref().map_or(Ok(()), |members| members.check_format(FORMAT))
+        members.as_ref().map_or(Ok(()), |members| members.check_format(SCHEMA_WITH_LEASES))
     })
 }
 

@@ -30,11 +30,14 @@ pub const SCHEMA_VERSION: u32 = 2;
 /// The version of a store with BLAKE3 digests.
 pub(crate) const SCHEMA_WITH_BLAKE3: u32 = 3;
 
-/// The version of a store whose writers must revoke read leases, the newest that this release reads.
+/// The version of a store whose writers must revoke read leases.
 pub const SCHEMA_WITH_LEASES: u32 = 4;
 
+/// The version of a store whose processes must keep the images in use.
+pub const SCHEMA_WITH_IMAGE_USE: u32 = 5;
+
 /// The newest format of the metadata that this release reads and writes.
-pub const FORMAT: u32 = SCHEMA_WITH_LEASES;
+pub const FORMAT: u32 = SCHEMA_WITH_IMAGE_USE;
 
 /// Fails if a process that uses the rows cannot read a format: see
 /// [`SharedStores::format_check`](crate::SharedStores::format_check).
@@ -105,6 +108,8 @@ pub enum FormatNeed {
     Leases,
     /// Processes enforce the rules of projects. [`lower_format`] undoes this.
     Projects,
+    /// Processes keep the images in use. [`lower_format`] undoes this.
+    ImageUse,
 }
 
 /// Raises the format of a store if `check` allows that, unless it was done before. Returns `false`
@@ -125,6 +130,7 @@ pub async fn raise_format(
             FormatNeed::Content(needed, reason) => (needed, before.max(needed), reason),
             FormatNeed::Leases => (SCHEMA_WITH_LEASES, before, "read leases"),
             FormatNeed::Projects => (SCHEMA_WITH_LEASES, before, "projects"),
+            FormatNeed::ImageUse => (SCHEMA_WITH_IMAGE_USE, before, "images in use"),
         };
         if schema.version >= needed && content == before {
             return Ok(true);
@@ -213,9 +219,9 @@ impl std::fmt::Debug for UpgradingMetadata {
 
 /// Whether a store with this schema row is complete. Fails if a newer release wrote it.
 pub fn is_complete(SchemaRow { version, filler, .. }: &SchemaRow) -> Result<bool> {
-    if *version > SCHEMA_WITH_LEASES {
+    if *version > FORMAT {
         return Err(Error::metadata("read")(format!(
-            "a newer release wrote it: its schema has version {version}, this release reads up to {SCHEMA_WITH_LEASES}"
+            "a newer release wrote it: its schema has version {version}, this release reads up to {FORMAT}"
         )));
     }
     Ok(filler.is_empty())

@@ -12,6 +12,7 @@
 //! No request lists a directory or scans more than one result page of rows, with these exceptions:
 //! - Deleting a manifest by digest scans the repository's tags. So does deleting referenced content
 //!   as Distribution does, which also scans its references if there are immutable tags.
+//! - A deletion, and a query for images in use, read the repository's reports. A deletion then scans its tags.
 //! - A filtered referrers list, and a search for signatures among referrers, scan up to 16 result
 //!   pages.
 //! - The tag history scans up to 16 result pages, and a restore scans the history of its tag.

@@ -6,6 +6,7 @@ mod operating;
 mod rights;
 mod target_quirks;
 mod targets;
+mod used_images;
 
 use std::{
     net::SocketAddr,

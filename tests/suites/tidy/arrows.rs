@@ -43,7 +43,7 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "zot-node",
         "zot-admin zot-adoption zot-azure zot-backup zot-blob-cache zot-cluster zot-config zot-consensus \
-         zot-contract zot-dynamodb zot-events zot-findings zot-graph zot-local zot-macros \
+         zot-contract zot-dynamodb zot-events zot-findings zot-graph zot-image-use zot-local zot-macros \
          zot-maintenance zot-metrics zot-oci zot-os zot-ports zot-postgresql zot-process \
          zot-projects zot-redis zot-redis-stores zot-replication zot-rpc zot-runtime zot-s3 \
          zot-scan zot-storage zot-sync zot-timing zot-traces zot-trust",
@@ -78,7 +78,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "zot-replication",
-        "zot-admin zot-config zot-contract zot-graph zot-macros zot-metrics zot-oci \
+        "zot-admin zot-config zot-contract zot-graph zot-image-use zot-macros zot-metrics zot-oci \
          zot-registry-client zot-runtime zot-storage zot-tests zot-timing",
     ),
     (
@@ -101,7 +101,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "zot-backup",
-        "zot-contract zot-graph zot-macros zot-maintenance zot-oci zot-ports zot-runtime \
+        "zot-contract zot-graph zot-image-use zot-macros zot-maintenance zot-oci zot-ports zot-runtime \
          zot-storage zot-timing",
     ),
     (
@@ -109,6 +109,11 @@ const ARROWS: &[(&str, &str)] = &[
         "zot-contract zot-macros zot-metrics zot-oci zot-os zot-ports zot-runtime zot-timing",
     ),
     ("zot-ports", "zot-contract zot-graph zot-macros zot-oci zot-os zot-runtime zot-timing"),
+    (
+        "zot-image-use",
+        "zot-config zot-contract zot-macros zot-maintenance zot-metrics zot-oci zot-ports \
+         zot-runtime zot-storage zot-timing",
+    ),
     ("zot-graph", "zot-contract zot-macros zot-oci"),
     (
         "zot-archive",

@@ -92,6 +92,12 @@ checks! {
     RETENTION_HOLD "retention-hold",
         "nothing is removed from them until the hold ends",
         "run `zot retention plan`. Then correct the policy, or run `zot retention confirm`";
+    SILENT_SOURCE "silent-source",
+        "retention is paused in its repositories, and its new workloads are unknown",
+        "check its reporter. If the source is gone for good, run `zot in-use remove-source NAME`";
+    MISSING_IMAGE "missing-image",
+        "the workloads may fail to start on another machine",
+        "restore or push the images again, or deploy others: `zot in-use sources` lists them";
     RULE "rule",
         "it does not protect, keep or grant what its author meant",
         "correct it in the web UI, or with `zot apply`";

@@ -7,15 +7,15 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use zot_admin::{AdminProgress, AdminResponses, RestoreRequest};
 use zot_backup::{
-    BackedUpRepository, BackupRecord, RestoreOptions, RestoredContent, find_backups, read_projects,
-    read_repository, restore_repository, restore_users,
+    BackedUpRepository, BackupRecord, RestoreOptions, RestoredContent, find_backups,
+    read_image_use, read_projects, read_repository, restore_repository, restore_users,
 };
 use zot_contract::BoxError;
 use zot_ports::backups::BackupFiles;
 use zot_projects::{
     RestoredProjects, StoredProjects, restore_projects, robot_login, stored_projects,
 };
-use zot_storage::format::FORMAT;
+use zot_storage::format::SCHEMA_WITH_LEASES;
 
 use super::{
     BackupLocation,
@@ -68,6 +68,19 @@ impl NodeAdministration {
         // First, so that no image is ever served without the rules of its project.
         let projects = self.restore_projects(files.as_ref(), &backup, request, answers).await?;
         let closed = self.close_lost_projects(&projects, request, answers).await?;
+        // Before the images, which retention would remove. Restoring some repositories brings back no
+        // source that somebody has removed.
+        let tracker = &self.node.image_use;
+        if backup.image_use.is_some()
+            && (request.repositories.is_empty() || !tracker.has_had_sources().await?)
+        {
+            let rows = read_image_use(files.as_ref(), &backup).await?;
+            let sources = zot_timing::readable::count(
+                tracker.import_rows(&rows, request.is_dry_run).await?,
+                "source",
+            );
+            answers.remark(format!("{changes} {sources} of images in use")).await?;
+        }
         let all = backup.repositories.len();
         let restoring = stream::iter(backup.repositories.clone()).map(|repository| {
             let executor = self.clone();
@@ -111,7 +124,7 @@ impl NodeAdministration {
         let Some(default) = self.node.stores().first().filter(|_| !rows.is_empty()) else {
             return Ok(RestoredProjects::default());
         };
-        if self.is_running && (self.format)() < FORMAT {
+        if self.is_running && (self.format)() < SCHEMA_WITH_LEASES {
             return Err("cannot restore the projects: upgrade all members first".into());
         }
         let engine = Arc::new(default.engine.clone());

@@ -2,6 +2,7 @@
 //! have told it. It costs a few point reads, whatever the size of the registry.
 
 mod background;
+mod image_use;
 mod notes;
 mod stores;
 
@@ -32,21 +33,24 @@ pub(super) async fn report(
     for store in node.stores() {
         reading.push(stores::read(store));
     }
-    let (readings, spaces, sites) = tokio::join!(
+    let (readings, spaces, sites, sources) = tokio::join!(
         join_all(reading),
         timeout(READ_WITHIN, node.limited_spaces()),
         timeout(READ_WITHIN, background::failing_sites(node)),
+        timeout(READ_WITHIN, node.image_use.sources()),
     );
     let mut report = zot_process::process_report();
     let is_readable = readings.iter().all(Result::is_ok);
     stores::describe(node, readings, &mut report);
-    match (spaces, sites) {
-        (Ok(spaces), Ok(sites)) => {
+    match (spaces, sites, sources) {
+        (Ok(spaces), Ok(sites), Ok(Ok(sources))) => {
             report.add_findings(spaces.iter().filter_map(HealthFinding::of_space).collect());
             report.add_findings(sites);
+            report.add_findings(sources.iter().filter_map(image_use::silence).collect());
+            report.add_findings(sources.iter().filter_map(image_use::missing_images).collect());
         }
         _ if is_readable => {
-            let cause = "the disks, the quotas or the replication queues could not be read in time";
+            let cause = "the disks, the quotas, the sources of images in use or the replication queues could not be read in time";
             report.findings.push(HealthCheck::UNCHECKED.problem("", cause));
         }
         // The finding about the store says why.

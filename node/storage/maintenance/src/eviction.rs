@@ -1,5 +1,5 @@
 //! Keeps the pull-through cache within its size (`extensions.sync.cacheSize`) by evicting the least
-//! recently pulled images.
+//! recently pulled images. Those in use go last.
 //!
 //! Copied bytes are counted like those of quotas. Only if there are more than the
 //! size, all manifests are read, to find out which blobs each image needs. Images that clients
@@ -30,6 +30,7 @@ use zot_storage::{
 use crate::{
     rules::TagDecision,
     tag_removal::{TagRemover, tag_pulled_at},
+    usage::ImageUsage,
 };
 
 /// Rows read at a time. Those of manifests may have 16 KiB each.
@@ -71,6 +72,9 @@ struct ImageInventory {
 struct CopiedImage {
     decision: TagDecision,
     last_used_unix_ms: u64,
+    is_in_use: bool,
+    /// Its own manifest, and those of its platforms.
+    manifests: Vec<Digest>,
     blobs: Vec<usize>,
 }
 
@@ -102,6 +106,7 @@ pub struct CacheEviction {
     cooldowns: Cooldowns,
     untagged_copies: UntaggedCopies,
     tags: TagRemover,
+    usage: Option<Arc<dyn ImageUsage>>,
 }
 
 impl CacheEviction {
@@ -117,7 +122,14 @@ impl CacheEviction {
             cooldowns: engine.cooldowns(),
             untagged_copies: engine.untagged_copies(),
             tags: TagRemover::new(engine),
+            usage: None,
         }
+    }
+
+    /// Evicts the images that workloads use only after all others.
+    #[must_use]
+    pub fn with_usage(self, usage: Option<Arc<dyn ImageUsage>>) -> Self {
+        Self { usage, ..self }
     }
 
     /// Removes copied images until the rest fits into the size, if there is one. Call it now and
@@ -143,33 +155,47 @@ impl CacheEviction {
         self.pulls.save_pulls().await.ok();
         let (used, oldest) = self.inventory().await?.oldest(limit);
         let mut trimmed = TrimmedCopies::default();
-        for (repository, decisions, bytes) in oldest {
-            let removed = self.evict(&repository, &decisions).await?;
+        for (repository, images, bytes) in oldest {
+            let removed = self.evict(&repository, &images).await?;
             trimmed.tags += removed;
             // One that was pulled meanwhile stays. The next count finds that.
-            trimmed.bytes += if removed == decisions.len() { bytes } else { 0 };
+            trimmed.bytes += if removed == images.len() { bytes } else { 0 };
         }
         self.quotas.correct(counter, before, used - trimmed.bytes).await?;
         Ok(trimmed)
     }
 
     /// Evicts images of a repository. Returns how many.
-    async fn evict(&self, name: &RepositoryName, decisions: &[TagDecision]) -> Result<usize> {
-        let (tags, untagged): (Vec<_>, Vec<_>) =
-            decisions.iter().cloned().partition(|decision| decision.tag.is_some());
+    async fn evict(&self, name: &RepositoryName, images: &[CopiedImage]) -> Result<usize> {
+        let (tags, untagged): (Vec<_>, Vec<_>) = images
+            .iter()
+            .map(|image| image.decision.clone())
+            .partition(|decision| decision.tag.is_some());
         for TagDecision { digest, pulled_unix_ms, .. } in &untagged {
             self.untagged_copies
                 .evict_copy(name, digest, pulled_unix_ms.unwrap_or_default())
                 .await?;
             tracing::info!(target: AUDITED, module = "retention", repository = %name, %digest, decision = "delete", reason = REASON, "evicted a cached image without a tag");
         }
-        Ok(untagged.len() + self.tags.remove_tags(REMOVED_BY, name, &tags).await?)
+        let removed = self.tags.remove_tags(REMOVED_BY, name, &tags).await?;
+        if let Some(usage) = &self.usage {
+            let all = images
+                .iter()
+                .flat_map(|it| it.manifests.iter().map(|digest| (*digest, it.is_in_use)))
+                .collect();
+            usage.note_evicted(name, all).await?;
+        }
+        Ok(untagged.len() + removed)
     }
 
     async fn inventory(&self) -> Result<ImageInventory> {
         let mut inventory = ImageInventory::default();
         for name in self.content.repository_names().await? {
+            let first = inventory.copies.len();
             self.take_inventory(&name, &mut inventory).await?;
+            if let Some(usage) = self.usage.as_ref().filter(|_| inventory.copies.len() > first) {
+                mark_used(&mut inventory.copies[first..], &usage.used_manifests(&name).await?);
+            }
         }
         Ok(inventory)
     }
@@ -204,7 +230,7 @@ impl CacheEviction {
             .collect();
         inventory.add_untagged(name, &manifests, &pulls, &used);
         let former = self.cooldowns.former_tags(name).await?;
-        for (tag, digest, tagged, _, _, blobs) in tags {
+        for (tag, digest, tagged, _, all, blobs) in tags {
             let blobs: Vec<usize> =
                 blobs.into_iter().map(|(blob, size)| inventory.number(blob, size)).collect();
             if tagged.provenance() != ImageOrigin::Copied {
@@ -236,7 +262,7 @@ impl CacheEviction {
                 is_attached: subject.is_some(),
                 needs_confirmation: false,
             };
-            inventory.add(CopiedImage { decision, last_used_unix_ms, blobs });
+            inventory.add(decision, last_used_unix_ms, all, blobs);
         }
         Ok(())
     }
@@ -259,6 +285,21 @@ impl CacheEviction {
             manifests.insert(digest, needs);
         }
         Ok(manifests)
+    }
+}
+
+/// Marks the copies of a repository that are in use, and their signatures.
+fn mark_used(copies: &mut [CopiedImage], used: &HashMap<Digest, u64>) {
+    let in_use = copies.iter().filter(|copy| used.contains_key(&copy.decision.digest));
+    let parts: HashSet<Digest> =
+        in_use.flat_map(|copy| &copy.manifests).chain(used.keys()).copied().collect();
+    for CopiedImage { decision, is_in_use, .. } in copies {
+        let subject = decision
+            .tag
+            .as_ref()
+            .filter(|_| decision.is_attached)
+            .and_then(|tag| tag.digest_in_name());
+        *is_in_use = parts.contains(&subject.unwrap_or(decision.digest));
     }
 }
 
@@ -297,9 +338,22 @@ impl ImageInventory {
         blobs.iter().for_each(|blob| self.needed[*blob] += 1);
     }
 
-    fn add(&mut self, image: CopiedImage) {
-        self.hold(&image.blobs);
-        self.copies.push(image);
+    fn add(
+        &mut self,
+        decision: TagDecision,
+        last_used_unix_ms: u64,
+        all: HashSet<Digest>,
+        blobs: Vec<usize>,
+    ) {
+        self.hold(&blobs);
+        let manifests = all.into_iter().collect();
+        self.copies.push(CopiedImage {
+            decision,
+            last_used_unix_ms,
+            is_in_use: false,
+            manifests,
+            blobs,
+        });
     }
 
     /// Adds the copies that their last use keeps, and that belong to no `tagged` image. An index
@@ -334,13 +388,13 @@ impl ImageInventory {
             };
             let blobs = blobs.into_iter().map(|(blob, size)| self.number(blob, size)).collect();
             let last_used_unix_ms = pulled_unix_ms.unwrap_or_default();
-            self.add(CopiedImage { decision, last_used_unix_ms, blobs });
+            self.add(decision, last_used_unix_ms, all, blobs);
         }
     }
 
     /// Returns the bytes that copies use, and those that have to go: by repository, with the bytes
     /// that become free.
-    fn oldest(mut self, limit: u64) -> (u64, Vec<(RepositoryName, Vec<TagDecision>, u64)>) {
+    fn oldest(mut self, limit: u64) -> (u64, Vec<(RepositoryName, Vec<CopiedImage>, u64)>) {
         let blobs = 0..self.sizes.len();
         let used = blobs
             .filter(|blob| self.needed[*blob] > 0 && !self.is_pinned[*blob])
@@ -348,14 +402,14 @@ impl ImageInventory {
             .sum();
         let mut left: u64 = used;
         let target = if used > limit { limit - limit / 100 * FREE_PERCENT } else { u64::MAX };
-        self.copies.sort_by_key(|copy| copy.last_used_unix_ms);
-        let mut oldest: Vec<(RepositoryName, Vec<TagDecision>, u64)> = Vec::new();
-        for CopiedImage { decision, blobs, .. } in self.copies {
+        self.copies.sort_by_key(|copy| (copy.is_in_use, copy.last_used_unix_ms));
+        let mut oldest: Vec<(RepositoryName, Vec<CopiedImage>, u64)> = Vec::new();
+        for image in self.copies {
             if left <= target {
                 break;
             }
             let mut freed = 0;
-            for blob in blobs {
+            for &blob in &image.blobs {
                 self.needed[blob] -= 1;
                 freed += if self.needed[blob] == 0 && !self.is_pinned[blob] {
                     self.sizes[blob]
@@ -368,13 +422,13 @@ impl ImageInventory {
                 .iter_mut()
                 .rev()
                 .take(1)
-                .find(|(repository, ..)| *repository == decision.repository)
+                .find(|(repository, ..)| *repository == image.decision.repository)
             {
-                Some((_, decisions, bytes)) => {
-                    decisions.push(decision);
+                Some((_, images, bytes)) => {
+                    images.push(image);
                     *bytes += freed;
                 }
-                None => oldest.push((decision.repository.clone(), vec![decision], freed)),
+                None => oldest.push((image.decision.repository.clone(), vec![image], freed)),
             }
         }
         (used, oldest)

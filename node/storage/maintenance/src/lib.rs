@@ -29,6 +29,7 @@ mod rules;
 mod scrub;
 mod sweep;
 mod tag_removal;
+mod usage;
 
 pub use collect::{GarbageCollectionPlan, GarbageCollector, PlannedRemoval, RemovalReason};
 pub use eviction::{CacheEviction, TrimmedCopies};
@@ -41,3 +42,4 @@ pub use scrub::{
     ContentDamage, ContentPresence, ImageHealth, ScrubResult, ScrubbedImage, Scrubber,
 };
 pub use sweep::{SweepResult, Sweeper};
+pub use usage::{ImageUsage, ProposedRemoval};

@@ -82,8 +82,11 @@ pub fn from_bytes(bytes: Bytes) -> Pieces {
     stream::iter((!bytes.is_empty()).then_some(Ok(bytes))).boxed()
 }
 
-/// The newest version of the format that this release reads: that of backups with projects.
-pub const FORMAT_VERSION: u32 = 3;
+/// The newest version of the format that this release reads: that of backups with images in use.
+pub const FORMAT_VERSION: u32 = 4;
+
+/// The version of other backups with projects.
+pub const FORMAT_WITH_PROJECTS: u32 = 3;
 
 /// The version of backups with BLAKE3 digests and without projects.
 pub const FORMAT_WITH_BLAKE3: u32 = 2;

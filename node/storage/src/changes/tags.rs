@@ -377,8 +377,8 @@ impl<'a> TagPlanner<'a> {
 
     /// The entry in the history of a tag for a value that is replaced or deleted.
     fn history(&self, tag: &Tag, row: TagRow, was_deleted: bool) -> RowChange {
-        let past =
-            PastTagRow { tag: row, replaced_by: self.cx.subject.name().to_owned(), was_deleted };
+        let replaced_by = self.cx.subject.name().to_owned();
+        let past = PastTagRow { tag: row, replaced_by, was_deleted, is_superseded: false };
         TagHistoryTable::key(self.repository, tag, &self.content.wall.unix_ms()).put(&past)
     }
 

@@ -120,7 +120,7 @@ impl ContentStore {
     }
 
     /// Returns the history of a tag, the oldest entry first.
-    pub(crate) async fn tag_history(
+    pub async fn tag_history(
         &self,
         repository: &RepositoryName,
         tag: &Tag,

@@ -34,7 +34,8 @@ impl ProjectWriteCheck {
         Self(Arc::new(check))
     }
 
-    async fn pass(&self) -> crate::Result<()> {
+    /// Runs the check, and waits briefly if it cannot decide yet.
+    pub async fn pass(&self) -> crate::Result<()> {
         let (give_up, mut pauses) = (Instant::now() + DECIDED_WITHIN, PAUSES);
         loop {
             match self.0() {

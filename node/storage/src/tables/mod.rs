@@ -240,6 +240,39 @@ table! {
     all() = RowRange::Damaged(None);
 }
 
+// Images in use
+
+table! {
+    /// The sources that report images in use, as JSON.
+    UseSourceTable: Writable<RawValue> = "use-sources/" + (source: str);
+}
+
+table! {
+    /// The images that a source uses in a repository.
+    ImageUseTable: Writable<ImageUseRow> = "use-images/" + (repository: RepositoryName, source: str);
+}
+
+table! {
+    /// The repositories in which a source has such a row.
+    UsedRepositoryTable: Writable<()> = "use-index/" + (source: str, repository: RepositoryName);
+}
+
+table! {
+    /// The removals that wait for reports.
+    PendingRemovalTable: Writable<PendingRemovalRow> =
+        "pending-removals/" + (repository: RepositoryName, reference: ManifestReference);
+}
+
+table! {
+    /// The counter that orders reports and pending removals.
+    UseEpochTable: Writable<UseEpochRow> = "use-epoch";
+}
+
+table! {
+    /// The other replication sites that have sources.
+    UsingSiteTable: Writable<()> = "use-sites/" + (site: str);
+}
+
 // Quotas, events and scans
 
 table! {

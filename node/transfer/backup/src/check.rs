@@ -108,6 +108,9 @@ async fn needed(
             }
         };
         need(backup.users.digest, backup.users.size, "the user records".to_owned());
+        if let Some(content) = &backup.image_use {
+            need(content.digest, content.size, "the images in use".to_owned());
+        }
         if let Some(projects) = &backup.projects {
             need(projects.digest, projects.size, "the projects".to_owned());
         }

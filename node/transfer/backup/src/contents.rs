@@ -14,6 +14,7 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use tokio::sync::mpsc::Sender;
 use zot_graph::{GraphManifest, GraphOptions, GraphSource, walk_graph};
 use zot_macros::boxed;
@@ -69,6 +70,10 @@ pub async fn list_content(
     let SchemaRow { tags_since_unix_ms, .. } =
         rows.value(SchemaTable::key()).await?.unwrap_or_default();
     list_projects(rows, parts).await?;
+    let mut image_use = zot_image_use::export_rows(rows);
+    while let Some((key, value)) = image_use.try_next().await? {
+        send(parts, ContentPart::ImageUse { key, value: encoded(&value) }).await?;
+    }
     // As they are stored, so that a damaged record does not fail the backup.
     let mut users = rows.scan_all(RowRange::Users(None), PAGE);
     while let Some((key, row)) = users.next().await? {

@@ -16,7 +16,8 @@ use zot_oci::{Descriptor, Digest, DigestAlgorithm, RepositoryName};
 use zot_ports::{
     Error, Result,
     backups::{
-        BackupFiles, FORMAT_VERSION, FORMAT_WITH_BLAKE3, FORMAT_WITHOUT_BLAKE3, encode, from_bytes,
+        BackupFiles, FORMAT_VERSION, FORMAT_WITH_BLAKE3, FORMAT_WITH_PROJECTS,
+        FORMAT_WITHOUT_BLAKE3, encode, from_bytes,
     },
     blobs::{BlobStore, in_memory},
     drivers::Progress,
@@ -51,6 +52,7 @@ pub struct BackupWriter {
     record: BackupRecord,
     users: UserRows,
     projects: UserRows,
+    image_use: UserRows,
     repository: Option<GatheredRepository>,
     /// Repositories with images that name absent blobs.
     doubtful: HashSet<RepositoryName>,
@@ -109,6 +111,7 @@ impl BackupWriter {
             repositories: Vec::new(),
             users,
             projects: None,
+            image_use: None,
             incomplete: Vec::new(),
         };
         Ok(Self {
@@ -118,6 +121,7 @@ impl BackupWriter {
             record,
             users: UserRows::new(),
             projects: UserRows::new(),
+            image_use: UserRows::new(),
             repository: None,
             doubtful: HashSet::new(),
             copying: FuturesUnordered::new(),
@@ -180,6 +184,11 @@ impl BackupWriter {
             // An earlier release would take their file for garbage.
             let projects = encode(&self.projects)?;
             self.record.projects = Some(self.store(projects));
+            self.record.version = FORMAT_WITH_PROJECTS;
+        }
+        if !self.image_use.is_empty() {
+            let image_use = encode(&self.image_use)?;
+            self.record.image_use = Some(self.store(image_use));
             self.record.version = FORMAT_VERSION;
         }
         while !self.copying.is_empty() {
@@ -205,6 +214,9 @@ impl BackupWriter {
             ContentPart::User { name, record } => {
                 // The first store has the users.
                 self.users.entry(name.to_string()).or_insert(record);
+            }
+            ContentPart::ImageUse { key, value } => {
+                self.image_use.entry(key).or_insert(value);
             }
             ContentPart::Project { key, value } => {
                 self.projects.entry(key).or_insert(value);

@@ -83,6 +83,7 @@ async fn needed(files: &dyn BackupFiles, backups: &[&BackupRecord]) -> Result<Ha
     for backup in backups {
         needed.insert(backup.users.digest);
         needed.extend(backup.projects.as_ref().map(|projects| projects.digest));
+        needed.extend(backup.image_use.as_ref().map(|content| content.digest));
         for repository in &backup.repositories {
             // Backups share the records of repositories that did not change.
             if needed.insert(repository.record.digest) {

@@ -24,6 +24,13 @@ pub enum ContentPart {
         /// The row with the record, in base64.
         record: String,
     },
+    /// A row of the sources of images in use.
+    ImageUse {
+        /// Its key.
+        key: String,
+        /// Its value, in base64.
+        value: String,
+    },
     /// A row of projects, roles and robots.
     Project {
         /// Its key.

@@ -114,6 +114,9 @@ pub struct BackupRecord {
     /// The content with the projects, roles and robots, if the registry has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub projects: Option<Descriptor>,
+    /// The content with the sources of images in use, if the registry has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_use: Option<Descriptor>,
     /// Images that are not whole, because the registry could not read a part of them.
     #[serde(default)]
     pub incomplete: Vec<IncompleteImage>,

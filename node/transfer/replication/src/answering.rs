@@ -85,6 +85,14 @@ impl Replicator {
             };
         let own = self.engine(repository).site_changes();
         Ok(match message.request {
+            // In either direction: a site that only receives gets the sender's deletions.
+            SiteRequest::Use(query) => {
+                let shared = site.peer.selection.has(repository).then_some(repository);
+                match self.tracker.get() {
+                    Some(tracker) => SiteResult::Use(tracker.serve_site(shared, query).await?),
+                    None => SiteResult::NotShared,
+                }
+            }
             _ if !is_shared => SiteResult::NotShared,
             SiteRequest::Read(named)
             | SiteRequest::Notice(ChangeNotice { references: Some(named), .. })

@@ -12,6 +12,7 @@
 //! | `answering.rs` | handles messages from other sites |
 //! | `taking.rs`, `content.rs` | reads, fetches and applies the changes of another site |
 //! | `immutable_tags.rs` | finds the immutable tags that differ at another site |
+//! | `image_use.rs` | queries other sites for their images in use |
 //! | `comparing.rs` | compares all repositories, for changes that are in no queue |
 //! | `at_once.rs`, `registry.rs` | serves images that have not arrived yet |
 //! | `push_target/` | pushes to a registry of any kind |
@@ -21,6 +22,7 @@ mod answering;
 mod at_once;
 mod comparing;
 mod content;
+mod image_use;
 mod immutable_tags;
 mod message;
 mod metrics;
@@ -33,13 +35,17 @@ mod site;
 mod status;
 mod taking;
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use zot_config::{
     Config, ConfigProblem, KeyPath,
     extensions::{ReplicationConfig, ReplicationDirection, ReplicationSite},
 };
 use zot_contract::{BoxError, Registry};
+use zot_image_use::UseTracker;
 use zot_oci::RepositoryName;
 use zot_registry_client::{SiteClient, SiteDownloads, TargetClient};
 use zot_runtime::{tasks::BackgroundTasks, telemetry::chain};
@@ -73,6 +79,7 @@ pub struct Replicator {
     jobs: TakingJobs,
     turns: BlobTurns,
     listed: ListedContent,
+    tracker: OnceLock<Arc<UseTracker>>,
 }
 
 /// A registry that keeps each repository in one of its engines.
@@ -207,6 +214,7 @@ impl Replicator {
             jobs: TakingJobs::new(tasks),
             turns: BlobTurns::default(),
             listed: ListedContent::default(),
+            tracker: OnceLock::new(),
         }))
     }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use zot_image_use::{SiteUse, UseQuery};
 use zot_oci::{Digest, ManifestReference, MediaType};
 use zot_storage::{ChangeCursor, KnownChange, StampedChange};
 
@@ -33,6 +34,8 @@ pub(super) enum SiteRequest {
     List(ChangeCursor),
     /// Says that there are changes to read. The sender repeats it until they are taken.
     Notice(ChangeNotice),
+    /// Asks for the images in use.
+    Use(UseQuery),
 }
 
 /// Tags and manifests that changed at a site.
@@ -60,6 +63,8 @@ pub(super) struct SiteResponse {
 pub(super) enum SiteResult {
     /// The response to [`SiteRequest::Read`] and [`SiteRequest::List`].
     Changes(ChangePage),
+    /// The response to [`SiteRequest::Use`].
+    Use(SiteUse),
     /// The changes of a notice are being fetched.
     Pending,
     /// They are taken, except for these.

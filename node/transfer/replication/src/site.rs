@@ -88,7 +88,7 @@ impl OtherSite {
 
 impl Replicator {
     /// Sends a request to a site, and returns its result unless that is a failure.
-    async fn exchange(
+    pub(super) async fn exchange(
         &self,
         site: &OtherSite,
         repository: &RepositoryName,

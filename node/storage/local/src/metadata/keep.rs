@@ -1,11 +1,14 @@
-//! Removes all rows that a rebuild reads from image layouts. User records and projects stay,
-//! because they exist only here.
+//! Removes all rows that a rebuild reads from image layouts. User records, projects and the
+//! reports of images in use stay, because they exist only here.
 
 use std::{fs, io, panic::AssertUnwindSafe, path::Path};
 
 use futures::FutureExt;
 use zot_macros::boxed;
-use zot_ports::{Error, Result, metadata::RowCondition};
+use zot_ports::{
+    Error, Result,
+    metadata::{IMAGE_USE_ROWS, RowCondition},
+};
 use zot_runtime::telemetry::chain;
 
 use super::{RedbMetadata, RowRange, Transaction, file::journal_path};
@@ -49,14 +52,18 @@ pub async fn keep_users(path: &Path) -> Result<()> {
 /// original is not damaged.
 async fn copy(from: &Path, to: &Path) -> Result<()> {
     let from = RedbMetadata::open(from, true)?;
-    let read = users_and_projects(&from).await;
+    let read = surviving_rows(&from).await;
     from.close().await?;
     write(to, read?).await.map_err(|error| Error::file("write", to)(io::Error::other(error)))
 }
 
-async fn users_and_projects(from: &dyn MetadataStore) -> Result<Transaction> {
+async fn surviving_rows(from: &dyn MetadataStore) -> Result<Transaction> {
     let mut kept = Transaction::new();
-    for range in [RowRange::Users(None), RowRange::Projects(String::new(), String::new())] {
+    for range in [
+        RowRange::Users(None),
+        RowRange::Projects(String::new(), String::new()),
+        RowRange::Progress(IMAGE_USE_ROWS.to_owned(), None),
+    ] {
         let mut rows = from.scan_all(range, USERS_AT_A_TIME);
         while let Some((key, row)) = rows.next().await? {
             kept.put(key, RowCondition::Anything, row.value);

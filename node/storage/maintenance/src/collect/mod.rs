@@ -25,6 +25,7 @@
 //! While a backup [holds](super::hold) it back, collection removes nothing. It checks for a hold
 //! before each step, because it may take long.
 
+mod approval;
 mod freed;
 mod judge;
 mod long_pushes;
@@ -56,7 +57,7 @@ use zot_storage::{
 use zot_timing::milliseconds;
 
 use super::garbage::{GarbageCandidate, GarbageCollectionResult, UntaggedRules};
-use crate::{hold::CollectionHold, reaper::BytesReaper, rules::RetentionRules};
+use crate::{hold::CollectionHold, reaper::BytesReaper, rules::RetentionRules, usage::ImageUsage};
 use judge::RepositoryFacts;
 
 pub use plan::GarbageCollectionPlan;
@@ -86,6 +87,8 @@ const BUSY_PAUSE: Duration = Duration::from_millis(20);
 /// Removes the content of a store that no tag needs. A clone is another handle on the same store.
 #[derive(Debug, Clone)]
 pub struct GarbageCollector {
+    /// The images that workloads use, which retention keeps too.
+    pub usage: Option<Arc<dyn ImageUsage>>,
     content: ContentStore,
     /// The pulls that this process has counted. They may keep an image that looks unused.
     pulls: Arc<PullLog>,
@@ -111,6 +114,7 @@ impl GarbageCollector {
     /// Works on the store of an engine that has all its options.
     pub fn new(engine: &Engine) -> Self {
         Self {
+            usage: None,
             content: engine.content.clone(),
             pulls: engine.pulls.clone(),
             layouts: engine.layouts.clone(),
@@ -261,8 +265,9 @@ impl GarbageCollector {
                 // An interrupted run may have removed the rest.
                 has_less |= found.rows.iter().any(|rows| rows.is_gone());
                 let facts = RepositoryFacts { name, tagged: &found.tagged, rules, planned: None };
-                let settling =
-                    stream::iter(found.rows).map(|rows| self.settle_candidate(facts, rows));
+                let approved = self.approved_manifests(facts, &found.rows).await?;
+                let settling = stream::iter(found.rows)
+                    .map(|rows| self.settle_candidate(facts, approved.as_ref(), rows));
                 let settled: Vec<_> = settling.buffer_unordered(at_a_time).collect().await;
                 let mut queue = Vec::new();
                 for settled in settled {
@@ -324,6 +329,13 @@ fn requeue(
         return;
     }
     let key = |since| CandidateTable::key(&since, name, &digest);
-    queue.push(key(since).delete());
-    queue.extend(later.map(|later| key(later).put(&())));
+    // Several candidates of one digest may move to the same time, and a transaction has each row once.
+    let old = key(since).delete();
+    if queue.iter().all(|change| change.key != old.key) {
+        queue.push(old);
+    }
+    if let Some(new) = later.map(|later| key(later).put(&())) {
+        queue.retain(|change| change.key != new.key);
+        queue.push(new);
+    }
 }

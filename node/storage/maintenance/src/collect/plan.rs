@@ -110,7 +110,12 @@ impl GarbageCollector {
         while !candidates.is_empty() {
             let mut next = Vec::new();
             for some in candidates.chunks(ROWS_AT_A_TIME) {
-                let found = self.find_candidates(name, some).await?;
+                let mut found = self.find_candidates(name, some).await?;
+                if let Some(usage) = self.usage.as_ref().filter(|_| plan.tagged.is_none())
+                    && found.rows.iter().any(|rows| rows.manifest.is_some())
+                {
+                    found.tagged.extend(usage.used_manifests(name).await?.into_keys());
+                }
                 let tagged = plan.tagged.as_ref().unwrap_or(&found.tagged);
                 let facts = RepositoryFacts { name, tagged, rules, planned: Some(&plan) };
                 let planning =

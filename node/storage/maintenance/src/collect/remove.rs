@@ -9,12 +9,12 @@ use zot_ports::{
     metadata::{RowChange, RowCondition, RowKey, RowRange, RowWrite, retry_conflicts},
 };
 use zot_storage::{
-    DeletionId,
+    DeletionId, RETENTION,
     content::unlink,
     tables::{
         CandidateTable, FindingsTable, ManifestTable, PullsTable, ReferenceTable, ReferrerTable,
         RepositoryTable, RetentionTable, ScanTable, TagHistoryTable, TagTable, projection_mark,
-        rows::{BytesLocation, LinkRow, ManifestRow},
+        rows::{BytesLocation, LinkRow, ManifestRow, PastTagRow},
     },
 };
 
@@ -213,12 +213,22 @@ impl GarbageCollector {
         }
         let mut forgotten = Vec::new();
         let mut tags = BTreeSet::new();
+        // A removal by retention must not look like the last change of its tag afterwards, or a
+        // report of images in use would undo it.
+        let mut superseded = None;
         let mut rows = self.content.metadata.rows(TagHistoryTable::after(name, None), PAGE);
         while let Some(((_, tag, _), past)) = rows.next().await? {
             if manifests.contains(&past.tag.target()?) {
                 deleted.extend(DeletionId::of_past_tag(&tag, &past)?);
+                forgotten.extend(
+                    superseded.take().and_then(|(of, change)| (of == tag).then_some(change)),
+                );
                 tags.insert(tag);
                 forgotten.push(past.key.delete());
+            } else {
+                superseded = (past.replaced_by == RETENTION && !past.is_superseded).then(|| {
+                    (tag, past.key.put(&PastTagRow { is_superseded: true, ..past.value }))
+                });
             }
         }
         if self.remembers_deletions.load(std::sync::atomic::Ordering::Relaxed) {

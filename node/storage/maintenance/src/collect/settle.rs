@@ -1,8 +1,8 @@
 //! Removes the candidates that a repository does not need.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
-use zot_oci::Digest;
+use zot_oci::{Digest, ManifestReference};
 use zot_ports::{Result, metadata::RowCondition};
 use zot_runtime::telemetry::{AUDITED, AUDITED_ONLY, chain};
 use zot_storage::{
@@ -56,10 +56,11 @@ impl GarbageCollector {
     pub(super) async fn settle_candidate(
         &self,
         facts: RepositoryFacts<'_>,
+        approved: Option<&HashSet<ManifestReference>>,
         rows: CandidateRows,
     ) -> GarbageCandidateOutcome {
         let candidate = rows.candidate;
-        self.try_settle(facts, rows).await.unwrap_or_else(|error| {
+        self.try_settle(facts, approved, rows).await.unwrap_or_else(|error| {
             tracing::warn!(
                 repository = %facts.name, digest = %candidate.digest, error = %chain(&error),
                 "garbage collection could not decide about content; it stays, and is checked again later"
@@ -71,6 +72,7 @@ impl GarbageCollector {
     async fn try_settle(
         &self,
         facts: RepositoryFacts<'_>,
+        approved: Option<&HashSet<ManifestReference>>,
         rows: CandidateRows,
     ) -> Result<GarbageCandidateOutcome> {
         let name = facts.name;
@@ -91,6 +93,13 @@ impl GarbageCollector {
             self.judge_manifest(facts, &rows).await?
             && self.is_due(&mut settled, decision.due, facts.rules.kept_for)
         {
+            if rows.manifest.is_some()
+                && approved.is_some_and(|approved| !approved.contains(&candidate.digest.into()))
+            {
+                // Every run examines it again. With this time, the candidates that sweeps add become one.
+                settled.later = Some(row.pushed_unix_ms.min(candidate.since));
+                return Ok(settled);
+            }
             self.remove_manifest(&mut settled, name, (key, version), &row).await?;
             let reference = &candidate.digest;
             match rule(decision.reason) {

@@ -19,6 +19,7 @@ use crate::{
     garbage::UntaggedRules,
     rules::{KnownTimes, RetentionDecision, RetentionRules, TagDecision},
     tag_removal::tag_pulled_at,
+    usage::keep_used,
 };
 
 /// Rows read at a time. Those of manifests may have 16 KiB each.
@@ -94,6 +95,7 @@ impl Retention {
             |is_attached| move |(image, verdict)| decision(name, image, verdict, is_attached);
         let attached = attached.into_iter().map(decided(true));
         let mut all: Vec<_> = decisions.into_iter().map(decided(false)).chain(attached).collect();
+        keep_used(self.collector.usage.as_deref(), name, &mut all).await?;
         self.release_confirmed(rules, name, &mut all).await?;
         Ok(all)
     }

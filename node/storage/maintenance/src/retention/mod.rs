@@ -43,6 +43,7 @@ use crate::{
     GarbageCollector,
     rules::{RetentionRules, TagDecision},
     tag_removal::{TagRemover, log_removed},
+    usage::approved_tags,
 };
 use hold::{decides_untagged, keeps_untagged};
 
@@ -65,6 +66,8 @@ pub struct RetentionResult {
     pub held: usize,
     /// Repositories that the caller has left out, because another process has other rules for them.
     pub disputed: usize,
+    /// Removals that wait for reports of images in use. The caller has it from [`Retention::end_run`].
+    pub waiting: usize,
     /// Removed manifests, with what only they needed.
     pub collected: GarbageCollectionResult,
 }
@@ -103,6 +106,24 @@ impl Retention {
             untagged_copies: engine.untagged_copies(),
             tags: TagRemover::new(engine),
         }
+    }
+
+    /// Returns the handle for one run of [`Self::retain`] and of its collector.
+    pub async fn begin_run(&self) -> Result<Self> {
+        let mut run = self.clone();
+        if let Some(usage) = &mut run.collector.usage {
+            *usage = usage.begin_run().await?;
+        }
+        Ok(run)
+    }
+
+    /// Ends a run that did not fail. Returns how many removals wait for reports of images in use.
+    pub async fn end_run(
+        &self,
+        owns: &(dyn Fn(&RepositoryName) -> bool + Send + Sync),
+    ) -> Result<usize> {
+        let Some(usage) = &self.collector.usage else { return Ok(0) };
+        usage.end_run(owns).await
     }
 
     /// Decides about all tags of a repository, and its untagged manifests, and changes nothing.
@@ -212,6 +233,7 @@ impl Retention {
         }
         let (tags, mut untagged): (Vec<_>, Vec<_>) =
             removed.into_iter().partition(|decision| decision.tag.is_some());
+        let tags = approved_tags(self.collector.usage.as_deref(), name, tags).await?;
         let mut retained = RetentionResult {
             tags: self.tags.remove_tags(RETENTION, name, &tags).await?,
             held: usize::from(has_faults),

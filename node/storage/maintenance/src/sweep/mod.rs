@@ -26,7 +26,7 @@ use zot_ports::{
 use zot_runtime::telemetry::AUDITED;
 use zot_storage::{
     ContentStore, Engine, ImageLayouts,
-    format::{SCHEMA_VERSION, SCHEMA_WITH_LEASES, upgrade},
+    format::{FORMAT, SCHEMA_VERSION, upgrade},
     tables::{
         CandidateTable, HolderTable, ReferenceTable, RepositoryTable, SchemaTable, SweepTable,
         rows::{BytesLocation, DeletedRow, LinkRow, ManifestRow, SchemaRow},
@@ -137,7 +137,7 @@ impl Sweeper {
         };
         let schema = row.value.clone();
         // While a process fills the store, the rows do not refer to everything.
-        if !schema.filler.is_empty() || schema.version > SCHEMA_WITH_LEASES {
+        if !schema.filler.is_empty() || schema.version > FORMAT {
             return Ok(None);
         }
         if schema.version >= SCHEMA_VERSION {

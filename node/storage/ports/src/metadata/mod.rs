@@ -282,3 +282,6 @@ impl Transaction {
 /// The prefix of lease rows. They are of the same kind as those of background jobs, so that an older
 /// release can still rebuild the store.
 pub const LEASE_ROWS: &str = "lease/";
+
+/// The prefix of the rows with the reports of images in use, which a rebuild keeps.
+pub const IMAGE_USE_ROWS: &str = "use-";

@@ -69,6 +69,7 @@ impl TagHistory {
                 tag: TagRow { pushed_unix_ms, pushed_by, .. },
                 replaced_by,
                 was_deleted,
+                ..
             } = row.value;
             found.push(PastTag {
                 tag,

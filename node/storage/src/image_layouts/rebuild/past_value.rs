@@ -24,7 +24,7 @@ impl PastValue {
             pushed_unix_ms: self.pushed_unix_ms,
             ..TagRow::default()
         };
-        let past = PastTagRow { tag, replaced_by: String::new(), was_deleted: false };
+        let past = PastTagRow { tag, ..PastTagRow::default() };
         TagHistoryTable::key(name, &self.tag, &now_unix_ms).put(&past)
     }
 }

@@ -6,6 +6,7 @@
 mod arrival;
 mod digest;
 mod event;
+mod image_use;
 mod lease;
 mod progress;
 mod pulls;
@@ -24,7 +25,8 @@ use zot_ports::{BlobAddress, BlobKey, layouts::IndexStamp};
 use crate::{Error, Result};
 
 pub use self::{
-    arrival::*, digest::*, event::*, lease::*, progress::*, pulls::*, referrer::*, tags::*, user::*,
+    arrival::*, digest::*, event::*, image_use::*, lease::*, progress::*, pulls::*, referrer::*,
+    tags::*, user::*,
 };
 
 /// Row of [`SchemaTable`](crate::tables::SchemaTable).
@@ -247,6 +249,9 @@ pub struct PastTagRow {
     /// Whether the tag was deleted, instead of pointed to another manifest.
     #[prost(bool, tag = "3")]
     pub was_deleted: bool,
+    /// Set on a removal by retention when a later entry of the tag leaves the history.
+    #[prost(bool, tag = "4")]
+    pub is_superseded: bool,
 }
 
 /// Row of [`FindingsTable`](crate::tables::FindingsTable).

@@ -38,6 +38,7 @@ proptest! {
             repositories: vec![BackedUpRepository { name, tags: 1, record: entry.clone() }],
             users: entry,
             projects: None,
+image_use: None,
             incomplete: Vec::new(),
         };
         let what = String::new;

@@ -127,6 +127,14 @@ impl PullThrough {
         self.upstreams.load().serving(repository)
     }
 
+    /// Whether a pull fetches what a repository lacks.
+    pub fn fetches_on_demand(&self, repository: &RepositoryName) -> bool {
+        self.upstreams
+            .load()
+            .on_demand(repository)
+            .any(|it| it.names.there(repository.as_str()).is_some())
+    }
+
     /// Whether there is an upstream.
     pub fn has_upstreams(&self) -> bool {
         !self.upstreams.load().is_empty()

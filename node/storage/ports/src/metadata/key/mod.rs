@@ -268,6 +268,7 @@ impl RowKey {
     /// Whether no image layout has the row, so that a rebuild must keep it.
     pub fn survives_rebuild(&self) -> bool {
         matches!(self, Self::User(_) | Self::Project(_))
+            || matches!(self, Self::Progress(name) if name.starts_with(super::IMAGE_USE_ROWS))
     }
 
     /// Decodes a key from [`RowKey::encode`].

@@ -1,0 +1,54 @@
+//! The row of a source.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use zot_ports::{Error, Result, metadata::RawValue};
+
+/// Stored as JSON, also in backups.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct UseSourceRow {
+    pub(crate) reporter: String,
+    /// The patterns of each rule as JSON, the exceptions last.
+    pub(crate) scope: String,
+    /// The epoch in which the listing of its last complete report began.
+    pub(crate) listed_epoch: u64,
+    /// The epoch for its next report, if that has no ticket.
+    pub(crate) next_epoch: u64,
+    /// The epoch of each valid ticket.
+    pub(crate) tickets: BTreeMap<u64, u64>,
+    /// The only attempt that may write its rows.
+    pub(crate) attempt: u64,
+    pub(crate) created_unix_ms: u64,
+    pub(crate) reported_unix_ms: Option<u64>,
+    pub(crate) images: u64,
+    pub(crate) workloads: u64,
+    pub(crate) restored: u64,
+    pub(crate) missing: u64,
+    pub(crate) missing_images: Vec<String>,
+}
+
+impl UseSourceRow {
+    pub(crate) fn decode(value: &RawValue) -> Result<Self> {
+        serde_json::from_slice(&value.0).map_err(|error| Error::damaged("row of a source", error))
+    }
+
+    pub(crate) fn encode(&self) -> RawValue {
+        RawValue(serde_json::json!(self).to_string().into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_stays_readable() {
+        let stored = r#"{"reporter":"r","scope":"[[\"a/**\",\"a/b\"]]","listedEpoch":3,"nextEpoch":4,"tickets":{"7":5},"attempt":6,
+            "createdUnixMs":7,"reportedUnixMs":8,"images":1,"workloads":2,"restored":0,"missing":1,"missingImages":["a/c:v1"]}"#;
+        let row = UseSourceRow::decode(&RawValue(stored.into())).unwrap();
+        assert_eq!((row.listed_epoch, row.tickets[&7], row.reported_unix_ms), (3, 5, Some(8)));
+        assert_eq!(crate::scope::decode(&row.scope).unwrap()[0].except, ["a/b"]);
+    }
+}

@@ -1,0 +1,53 @@
+//! A report to one site protects its images at all others.
+
+use serde_json::json;
+use zot_tests::{Image, in_each_shape, shapes::Shape, wait};
+
+use super::{TestSite, cut, heal, tags};
+use crate::used_images::{collect, report, settings};
+
+/// The source reports to `west`, which `east` reaches only through `hub`.
+async fn protects(shape: Shape) {
+    let mut west = TestSite::prepare("west", shape).await;
+    let mut hub = TestSite::prepare("hub", Shape::AllInOne).await;
+    let mut east = TestSite::prepare("east", Shape::AllInOne).await;
+    for site in [&mut west, &mut hub, &mut east] {
+        settings().into_iter().for_each(|(path, value)| site.set(&path, value));
+    }
+    let [of_west, of_hub, of_east] = [&west, &hub, &east].map(|site| site.entry(json!({})));
+    tokio::join!(
+        west.start(vec![of_hub.clone()]),
+        hub.start(vec![of_west, of_east]),
+        east.start(vec![of_hub])
+    );
+    let (there, here) = (&west.client(), &east.client());
+    for (seed, tag) in [(1, "late"), (2, "used")] {
+        there.push_image("app", tag, &Image::small(seed)).await;
+    }
+    east.has("app", &["late", "used"]).await;
+    report(there, "prod", &["app:used"]).await;
+    for _ in 0..2 {
+        collect(here).await;
+    }
+    here.delete("/v2/app/manifests/used").await.expect_error(409, "DENIED");
+
+    cut(&[&west]);
+    report(there, "prod", &["app:used"]).await;
+    collect(here).await;
+    east.sandbox().tolerate_errors("west does not respond");
+    here.delete("/v2/app/manifests/late").await.expect(503);
+    assert_eq!(tags(here, "app").await, ["late", "used"]);
+
+    heal(&[&west]);
+    for expected in [&["used"][..], &["late", "used"]] {
+        let images: Vec<_> = expected.iter().map(|tag| format!("app:{tag}")).collect();
+        wait::until(&format!("east has {expected:?}"), async || {
+            report(there, "prod", &images).await;
+            collect(here).await;
+            tags(here, "app").await == expected
+        })
+        .await;
+    }
+}
+
+in_each_shape!(a_report_protects_at_every_site_also_during_a_partition, protects);
