@@ -79,12 +79,15 @@ impl RegistryGate for QuorumRegistry {
         call: RegistryCall<'_>,
         work: Work<'w, T>,
     ) -> Work<'w, T> {
-        let is_change =
-            matches!(call.method, RegistryMethod::WriteProjectRows | RegistryMethod::AnswerSite)
-                || matches!(
-                    call.method.permission(),
-                    CallPermission::Create | CallPermission::Push | CallPermission::Delete
-                );
+        let is_change = matches!(
+            call.method,
+            RegistryMethod::WriteProjectRows
+                | RegistryMethod::AnswerSite
+                | RegistryMethod::ReportUse
+        ) || matches!(
+            call.method.permission(),
+            CallPermission::Create | CallPermission::Push | CallPermission::Delete
+        );
         if !is_change || self.quorum.is_seen() {
             return work;
         }

@@ -36,7 +36,7 @@ impl Registry {
             .fold(Sandbox::builder(), |builder, (path, value)| builder.set(&path, value));
         for (number, path) in sub_paths.iter().enumerate() {
             let directory = builder.directory().join(format!("store-{number}"));
-            builder = builder.set(&setting_of(path), json!({ "rootDirectory": directory }));
+            builder = builder.set(&format!("{}/rootDirectory", setting_of(path)), json!(directory));
         }
         Self {
             holder: Holder::AllInOne(Box::new(builder.start().await)),

@@ -1,7 +1,7 @@
 //! A report to one site protects its images at all others.
 
 use serde_json::json;
-use zot_tests::{Image, in_each_shape, shapes::Shape, wait};
+use zot_tests::{Image, digest_of, in_each_shape, shapes::Shape, wait};
 
 use super::{TestSite, cut, heal, tags};
 use crate::used_images::{collect, report, settings};
@@ -26,6 +26,12 @@ async fn protects(shape: Shape) {
     }
     east.has("app", &["late", "used"]).await;
     report(there, "prod", &["app:used"]).await;
+    // Its manifest keeps the layer, also if a site responds too late for a first contact.
+    let layer = format!("/v2/app/blobs/{}", digest_of(Image::small(2).blobs().last().unwrap()));
+    wait::until("east knows of the source", async || {
+        here.delete(&layer).await.text().contains("in use by")
+    })
+    .await;
     for _ in 0..2 {
         collect(here).await;
     }

@@ -189,7 +189,13 @@ impl ImageUsage for RemovalApprovals {
             return Ok(());
         }
         let mut changes = Vec::new();
+        let tagged: HashSet<_> =
+            self.content.tags(name).await?.into_iter().map(|it| it.1).collect();
         for (digest, is_in_use) in BTreeMap::from_iter(manifests) {
+            // It has another tag, or a pull has saved it.
+            if !self.content.manifests_with(name, &digest).await?.0.is_disjoint(&tagged) {
+                continue;
+            }
             if let Some(row) = self.content.metadata.read(ManifestTable::key(name, &digest)).await?
             {
                 let evicted_in_use = Some(is_in_use);

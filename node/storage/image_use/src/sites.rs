@@ -179,7 +179,8 @@ impl UseTracker {
             let shared = repositories.iter().find(|name| sites.names(Some(name)).contains(&site));
             let Some(name) = shared else { continue };
             let is_known = known.contains(&site);
-            let response = fetch(&*sites, &site, name, query.clone(), is_known).await;
+            let is_patient = is_known || sites.is_connected(&site);
+            let response = fetch(&*sites, &site, name, query.clone(), is_patient).await;
             if response.is_some_and(|response| response.has_sources != is_known) {
                 let key = UsingSiteTable::key(&site);
                 self.rows().apply([if is_known { key.delete() } else { key.put(&()) }]).await?;
@@ -194,8 +195,8 @@ async fn fetch(
     site: &str,
     name: &RepositoryName,
     query: UseQuery,
-    has_sources: bool,
+    is_patient: bool,
 ) -> Option<SiteUse> {
     let response = sites.query(site, name, query);
-    if has_sources { response.await } else { timeout(DISCOVERY_TIMEOUT, response).await.ok()? }
+    if is_patient { response.await } else { timeout(DISCOVERY_TIMEOUT, response).await.ok()? }
 }
