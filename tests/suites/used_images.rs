@@ -123,7 +123,7 @@ async fn only_what_runs_stays(shape: Shape, base: Settings) {
         }
     }
     assert_eq!(report(client, "prod", &["app:unused"]).await["missing"], 1);
-    doctor::assert_finds(&registry.url(), "problem missing-image", "app:unused").await;
+    doctor::assert_finds(&registry.url(), "warning missing-image", "app:unused").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

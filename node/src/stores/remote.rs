@@ -212,6 +212,10 @@ pub(super) async fn downgrade(
     let Some(database) = database_driver(store) else { return Ok(None) };
     let Some(metadata) = database.open_existing().await? else { return Ok(None) };
     let bucket = open_bucket(store).await?;
+    let records = zot_image_use::records_with_new_actions(&*metadata).await?.join(", ");
+    if !records.is_empty() {
+        return Err(format!("earlier releases cannot read `reportUse` and `viewWorkloads`: start the registry, and remove them from {records}").into());
+    }
     let lowering = async { Ok(lower_format(&*metadata).await?) };
     writers::exclusively(config, store, &bucket, lowering.boxed()).await
 }

@@ -48,7 +48,7 @@ pub enum ReportStep {
     Begin,
     /// Replaces the images and the scope of the source.
     Replace,
-    /// Forgets the source and its images, whoever its reporter is.
+    /// Removes the source, whoever its reporter is. Its images stay for the grace period.
     Remove,
 }
 

@@ -19,5 +19,5 @@ pub(super) fn missing_images(source: &UseSource) -> Option<HealthFinding> {
     let cause = format!(
         "the source `{name}` has {count} running, but no longer pullable, such as `{first}`"
     );
-    Some(HealthCheck::MISSING_IMAGE.problem(name, &cause))
+    Some(HealthCheck::MISSING_IMAGE.warning(name, &cause))
 }

@@ -13,6 +13,7 @@ use zot_macros::boxed;
 use zot_maintenance::{ImageUsage, ProposedRemoval};
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_ports::Result;
+use zot_runtime::telemetry::chain;
 use zot_storage::{
     ContentStore, Engine,
     tables::{ManifestTable, PendingRemovalTable, rows::PendingRemovalRow},
@@ -74,6 +75,9 @@ impl RemovalApprovals {
 #[boxed]
 impl ImageUsage for RemovalApprovals {
     async fn begin_run(&self) -> Result<Arc<dyn ImageUsage>> {
+        if let Err(error) = self.tracker.purge_sources().await {
+            tracing::warn!(error = %chain(&error), "could not delete the rows of a removed source; next try with the next run");
+        }
         self.tracker.discover_sites(&self.content).await?;
         Ok(Self::shared(&self.tracker, &self.content))
     }

@@ -8,6 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use zot_macros::boxed;
+use zot_oci::RepositoryName;
 use zot_ports::{
     Error, Result,
     metadata::{MetadataStore, RawValue, RowValue},
@@ -24,8 +25,16 @@ pub fn export_rows(rows: &dyn MetadataStore) -> BoxStream<'_, Result<(String, By
     let sources = stream::try_unfold(sources, |mut rows| async move {
         let Some((name, row)) = rows.next().await? else { return Ok(None) };
         // Without epochs and times, a restored source is silent.
-        let UseSourceRow { reporter, scope, images, workloads, .. } = UseSourceRow::decode(&row)?;
-        let silent = UseSourceRow { reporter, scope, images, workloads, ..UseSourceRow::default() };
+        let UseSourceRow { reporter, scope, images, workloads, removed_unix_ms, .. } =
+            UseSourceRow::decode(&row)?;
+        let silent = UseSourceRow {
+            reporter,
+            scope,
+            images,
+            workloads,
+            removed_unix_ms,
+            ..UseSourceRow::default()
+        };
         Ok(Some(((name, silent.encode().0), rows)))
     });
     let images = rows.rows(ImageUseTable::starting_with("", None), LARGE_ROWS);
@@ -61,7 +70,7 @@ impl UseTracker {
             let (prefix, mut changes) = (format!("{source}#"), Vec::new());
             for (key, value) in rows.range(prefix.clone()..) {
                 let Some(name) = key.strip_prefix(&prefix) else { break };
-                let name = name.parse().map_err(|it| damaged(key, Box::new(it)))?;
+                let name = name.parse::<RepositoryName>().map_err(|it| damaged(key, it.into()))?;
                 let images = ImageUseRow::from_row(value.clone()).map_err(|it| damaged(key, it))?;
                 changes.push(UsedRepositoryTable::key(source, &name).put(&()));
                 changes.push(ImageUseTable::key(&name, source).put(&images));

@@ -38,10 +38,12 @@ pub(crate) struct GracePeriod {
 }
 
 impl GracePeriod {
+    pub(crate) fn has_ended(self, begun_unix_ms: u64) -> bool {
+        self.now_unix_ms.saturating_sub(begun_unix_ms) >= self.length_ms
+    }
+
     pub(crate) fn keeps(self, image: &ImageUseField) -> bool {
-        image
-            .ended_unix_ms
-            .is_none_or(|ended| self.now_unix_ms.saturating_sub(ended) < self.length_ms)
+        image.ended_unix_ms.is_none_or(|ended| !self.has_ended(ended))
     }
 }
 

@@ -14,10 +14,7 @@ use zot_storage::{
     tables::{ImageUseTable, rows::ImageUseRow},
 };
 
-use crate::{UseTracker, tally::UseTally};
-
-/// The actions that earlier releases cannot parse in the JSON of a project, a role or a robot.
-const NEW_ACTIONS: [&str; 2] = ["\"reportUse\"", "\"viewWorkloads\""];
+use crate::{UseTracker, grants::has_new_action, tally::UseTally};
 
 /// When to retry a deletion for which another site did not respond.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -180,11 +177,7 @@ impl RegistryGate for UsedImageGate {
         keeper: &UserName,
         writes: &[ProjectRowWrite],
     ) -> Result<bool> {
-        let is_new = |write: &ProjectRowWrite| {
-            let json = String::from_utf8_lossy(write.value.as_deref().unwrap_or_default());
-            NEW_ACTIONS.iter().any(|action| json.contains(action))
-        };
-        if writes.iter().any(is_new) {
+        if writes.iter().any(|write| write.value.as_deref().is_some_and(has_new_action)) {
             self.tracker.require_format().await?;
         }
         self.registry.write_project_rows(cx, keeper, writes).await

@@ -12,11 +12,13 @@
 //! | `sites.rs` | the use at other replication sites |
 //! | `gate.rs` | serves the calls, and refuses deletions |
 //! | `backup.rs` | the rows in backups |
+//! | `grants.rs` | keeps the new actions from earlier releases |
 
 mod approval;
 mod backup;
 mod entries;
 mod gate;
+mod grants;
 mod metrics;
 mod record;
 mod recovery;
@@ -45,6 +47,7 @@ use zot_storage::{
 use self::scope::ScopeCache;
 pub use self::{
     backup::export_rows,
+    grants::records_with_new_actions,
     sites::{OtherSites, SiteUse, UseQuery},
 };
 

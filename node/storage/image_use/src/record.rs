@@ -22,6 +22,8 @@ pub(crate) struct UseSourceRow {
     pub(crate) attempt: u64,
     pub(crate) created_unix_ms: u64,
     pub(crate) reported_unix_ms: Option<u64>,
+    /// A removed source has no scope, and is hidden until the grace period of its images ends.
+    pub(crate) removed_unix_ms: Option<u64>,
     pub(crate) images: u64,
     pub(crate) workloads: u64,
     pub(crate) restored: u64,

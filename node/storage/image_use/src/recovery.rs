@@ -102,23 +102,24 @@ impl UseTracker {
     }
 
     /// Stops the removals of reported digests that may have no tag, and notes those that are gone.
-    /// Their use must be stored by now, so that every later approval sees it.
+    /// Their use must be stored by now, so that every later approval sees it. Each comes with whether its
+    /// workloads pull a tag that exists.
     pub(crate) async fn secure_digests(
         &self,
         engine: &Engine,
-        images: &[(&ReportedImage, Digest)],
+        images: &[(&ReportedImage, Digest, bool)],
         findings: &mut ReportFindings,
     ) -> Result<()> {
         for some in images.chunks(SMALL_ROWS) {
             let distinct: BTreeSet<_> =
-                some.iter().map(|(it, digest)| (&it.repository, *digest)).collect();
+                some.iter().map(|(it, digest, _)| (&it.repository, *digest)).collect();
             self.cancel_removals(&distinct).await?;
             let keys = distinct
                 .iter()
                 .map(|(name, digest)| ManifestTable::key(name, digest).raw)
                 .collect();
             let found = engine.content.metadata.read_set(keys).await?;
-            for (image, digest) in some {
+            for (image, digest, has_tag) in some {
                 let name = &image.repository;
                 if found.contains(ManifestTable::key(name, digest)) {
                     continue;
@@ -126,7 +127,8 @@ impl UseTracker {
                 // It may be a config.
                 let (manifests, _) = engine.content.manifests_with(name, digest).await?;
                 self.cancel_removals(&manifests.into_iter().map(|it| (name, it)).collect()).await?;
-                if !engine.content.is_listed(name, digest).await? {
+                // A runtime may report the digest that the image has in another registry.
+                if !has_tag && !engine.content.is_listed(name, digest).await? {
                     self.note_missing(findings, image, format!("{name}@{digest}"));
                 }
             }

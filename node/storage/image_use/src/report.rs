@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use zot_contract::{ReportStep, ReportedImage, Result, USE_SOURCES_MAX, UseReport, UseSource};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName, Tag};
-use zot_ports::metadata::{RawValue, RowCondition, retry_for_value};
+use zot_ports::metadata::{RowCondition, retry_for_value};
 use zot_storage::{
     Engine,
     tables::{ImageUseTable, TagTable, UseSourceTable, UsedRepositoryTable, rows::ImageUseRow},
@@ -24,6 +24,9 @@ use crate::{
 
 /// The most listings of a source that may be in progress.
 const TICKETS_MAX: usize = 8;
+
+/// The most sources of one account, so that it cannot take the room of all others.
+const ACCOUNT_SOURCES_MAX: usize = 250;
 
 /// A repository with its images in a report. It has none if only earlier reports named it.
 type RepositoryImages<'a> = (&'a RepositoryName, Vec<&'a ReportedImage>);
@@ -67,19 +70,16 @@ impl UseTracker {
         retry_for_value(|| async {
             let key = UseSourceTable::key(source);
             let (stored, unchanged) = self.rows().read_or_default(key.clone()).await?;
-            let is_new = unchanged == RowCondition::Absent;
-            let mut row = if is_new { UseSourceRow::default() } else { UseSourceRow::decode(&stored)? };
+            let known = (unchanged != RowCondition::Absent).then(|| UseSourceRow::decode(&stored));
+            let known = known.transpose()?.filter(|row| row.removed_unix_ms.is_none());
+            let is_new = known.is_none();
+            let mut row = known.unwrap_or_default();
             if is_new {
-                let all = self.rows().ids(UseSourceTable::starting_with("", None), SMALL_ROWS);
-                if all.all().await?.len() >= USE_SOURCES_MAX {
-                    return Err(refused(format!(
-                        "cannot add the source {source}: the limit is {USE_SOURCES_MAX} sources, so remove one first"
-                    )));
-                }
+                self.check_room(report).await?;
                 (row.reporter, row.created_unix_ms) = (reporter.clone(), self.now_unix_ms());
             } else if row.reporter != *reporter {
                 return Err(refused(format!(
-                    "the source {source} belongs to another account: choose another name, or remove it first"
+                    "the source {source} belongs to another account: choose another name"
                 )));
             }
             if row.scope != scope {
@@ -115,13 +115,7 @@ impl UseTracker {
             all.entry(&image.repository).or_default().push(image);
             workloads.extend(&image.workloads);
         }
-        let (all, revoked): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|(name, _)| scope.covers(name));
-        forget(&writer, revoked.into_iter().map(|(name, _)| name).collect()).await?;
-        let mut findings = ReportFindings::default();
-        for (engine, some) in self.batches(&all) {
-            self.store_images(&writer, engine, some, &mut findings).await?;
-        }
+        let findings = self.store_all(&writer, all.into_iter().collect()).await?;
         let finish = |row| {
             Some(UseSourceRow {
                 listed_epoch,
@@ -136,6 +130,18 @@ impl UseTracker {
             })
         };
         writer.commit(&[], &finish).await
+    }
+
+    async fn store_all(
+        &self,
+        writer: &SourceWriter<'_>,
+        all: Vec<RepositoryImages<'_>>,
+    ) -> Result<ReportFindings> {
+        let mut findings = ReportFindings::default();
+        for (engine, some) in self.batches(&all) {
+            self.store_images(writer, engine, some, &mut findings).await?;
+        }
+        Ok(findings)
     }
 
     /// Groups repositories of the same store, so that they share its requests.
@@ -177,7 +183,11 @@ impl UseTracker {
                     if let Some(tag) = image.tag.as_ref().filter(|_| target.is_none()) {
                         self.note_missing(findings, image, format!("{name}:{tag}"));
                     }
-                    untagged.extend(digest.filter(|_| digest != target).map(|it| (*image, it)));
+                    untagged.extend(
+                        digest
+                            .filter(|_| digest != target)
+                            .map(|it| (*image, it, target.is_some())),
+                    );
                 }
             }
             findings.images += reported.len() as u64;
@@ -229,24 +239,70 @@ impl UseTracker {
         Ok(targets)
     }
 
+    /// The images get their grace period, because the source may only be changing its name or account.
     async fn remove(&self, source: &str) -> Result<Option<UseSourceRow>> {
-        let (key, attempt) = (UseSourceTable::key(source), random_id());
-        if !self.rows().exists(key.clone()).await? {
-            return Ok(None);
-        }
-        // If this is interrupted, the source lacks some images, so it has to pause retention.
-        let silence = |stored: Option<RawValue>| {
+        let writer = SourceWriter { rows: self.rows(), source, attempt: random_id() };
+        let unscoped = UseSourceRow { scope: scope::encode(&[]), ..UseSourceRow::default() };
+        let claiming = retry_for_value(|| async {
+            let Some(stored) = self.rows().read(UseSourceTable::key(source)).await? else {
+                return Ok(Some(None));
+            };
             // A damaged source can be removed too.
-            let empty = UseSourceRow { scope: scope::encode(&[]), ..UseSourceRow::default() };
-            let row = UseSourceRow::decode(&stored?).unwrap_or(empty);
-            Some(
-                UseSourceRow { attempt, listed_epoch: 0, tickets: BTreeMap::new(), ..row }.encode(),
+            let mut row = UseSourceRow::decode(&stored).unwrap_or_else(|_| unscoped.clone());
+            if row.removed_unix_ms.is_some() {
+                return Ok(Some(None));
+            }
+            // If this is interrupted, the source lacks some images, so it has to pause retention.
+            (row.attempt, row.listed_epoch) = (writer.attempt, 0);
+            row.tickets.clear();
+            Result::Ok(
+                self.rows().apply([stored.replace(&row.encode())]).await?.then_some(Some(row)),
             )
+        });
+        let Some(last) = claiming.await? else { return Ok(None) };
+        let earlier = self.repositories_of(source).await?;
+        self.store_all(&writer, earlier.iter().map(|name| (name, Vec::new())).collect()).await?;
+        let has_images = !self.repositories_of(source).await?.is_empty();
+        let hidden = UseSourceRow {
+            reporter: last.reporter.clone(),
+            attempt: writer.attempt,
+            removed_unix_ms: Some(self.now_unix_ms()),
+            ..unscoped
         };
-        self.rows().update(key, silence).await?;
-        let writer = SourceWriter { rows: self.rows(), source, attempt };
-        forget(&writer, self.repositories_of(source).await?.iter().collect()).await?;
-        writer.commit(&[], &|_| None).await.map(Some)
+        writer.commit(&[], &|_| has_images.then(|| hidden.clone())).await?;
+        Ok(Some(last))
+    }
+
+    /// Deletes the removed sources whose grace period has ended.
+    #[boxed]
+    pub(crate) async fn purge_sources(&self) -> Result<()> {
+        for (source, row) in self.source_rows().await? {
+            if row.removed_unix_ms.is_some_and(|removed| self.grace().has_ended(removed)) {
+                let writer =
+                    SourceWriter { rows: self.rows(), source: &source, attempt: row.attempt };
+                forget(&writer, self.repositories_of(&source).await?.iter().collect()).await?;
+                writer.commit(&[], &|_| None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if there is no room for another source. Removed ones may take as much again.
+    async fn check_room(&self, UseReport { source, reporter, .. }: &UseReport) -> Result<()> {
+        let rows = self.source_rows().await?;
+        for (account, limit, whose) in [
+            (Some(reporter), ACCOUNT_SOURCES_MAX, "an account"),
+            (None, USE_SOURCES_MAX, "the registry"),
+        ] {
+            let all = rows.iter().filter(|(_, row)| account.is_none_or(|it| *it == row.reporter));
+            let live = all.clone().filter(|(_, row)| row.removed_unix_ms.is_none());
+            if live.count() >= limit || all.count() >= 2 * limit {
+                return Err(refused(format!(
+                    "cannot add the source {source}: {whose} may have {limit} sources, and as many removed ones in their grace period. Reuse a name, or remove a source"
+                )));
+            }
+        }
+        Ok(())
     }
 
     async fn repositories_of(&self, source: &str) -> Result<Vec<RepositoryName>> {

@@ -40,6 +40,9 @@ pub trait OtherSites: Send + Sync {
     /// Whether a site responded to the last message.
     fn is_connected(&self, site: &str) -> bool;
 
+    /// Notes that a site did not respond in time, so that the next client does not wait for it.
+    fn note_silence(&self, site: &str, repository: &RepositoryName);
+
     /// Returns the result of [`UseTracker::serve_site`] at a site; nothing after a failure.
     async fn query(
         &self,
@@ -198,5 +201,12 @@ async fn fetch(
     is_patient: bool,
 ) -> Option<SiteUse> {
     let response = sites.query(site, name, query);
-    if is_patient { response.await } else { timeout(DISCOVERY_TIMEOUT, response).await.ok()? }
+    if is_patient {
+        response.await
+    } else {
+        timeout(DISCOVERY_TIMEOUT, response)
+            .await
+            .inspect_err(|_| sites.note_silence(site, name))
+            .ok()?
+    }
 }

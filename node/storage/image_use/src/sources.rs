@@ -25,24 +25,35 @@ impl UseTracker {
     /// Returns all sources by name, and updates their metrics.
     #[boxed]
     pub async fn sources(&self) -> Result<Vec<UseSource>> {
-        let mut rows = self.rows().rows(UseSourceTable::starting_with("", None), LARGE_ROWS);
         let mut sources = Vec::new();
-        while let Some((name, row)) = rows.next().await? {
-            sources.push(self.describe(&name, UseSourceRow::decode(&row)?)?);
+        for (name, row) in self.source_rows().await? {
+            if row.removed_unix_ms.is_none() {
+                sources.push(self.describe(&name, row)?);
+            }
         }
         metrics::observe(&sources);
         Ok(sources)
     }
 
-    pub(crate) fn describe(&self, name: &str, row: UseSourceRow) -> Result<UseSource> {
+    pub(crate) async fn source_rows(&self) -> Result<Vec<(String, UseSourceRow)>> {
+        let rows =
+            self.rows().rows(UseSourceTable::starting_with("", None), LARGE_ROWS).all().await?;
+        rows.into_iter().map(|(name, row)| Ok((name, UseSourceRow::decode(&row)?))).collect()
+    }
+
+    fn is_silent(&self, row: &UseSourceRow) -> bool {
         let heard = row.reported_unix_ms.unwrap_or(row.created_unix_ms);
-        let silent_for = self.now_unix_ms().saturating_sub(heard);
+        self.now_unix_ms().saturating_sub(heard) >= milliseconds(self.config.silent_after)
+    }
+
+    pub(crate) fn describe(&self, name: &str, row: UseSourceRow) -> Result<UseSource> {
+        let is_silent = self.is_silent(&row);
         Ok(UseSource {
             name: name.to_owned(),
             reporter: row.reporter,
             scope: scope::decode(&row.scope)?,
             reported_unix_ms: row.reported_unix_ms,
-            is_silent: silent_for >= milliseconds(self.config.silent_after),
+            is_silent,
             images: row.images,
             workloads: row.workloads,
             restored: row.restored,
@@ -76,14 +87,14 @@ impl UseTracker {
     /// Returns nothing if the repository is in the scope of no source. Read its images afterwards:
     /// a report writes them before it counts.
     pub(crate) async fn progress(&self, name: &RepositoryName) -> Result<Option<ReportProgress>> {
-        let mut rows = self.rows().rows(UseSourceTable::starting_with("", None), LARGE_ROWS);
         let mut oldest = None;
-        while let Some((_, row)) = rows.next().await? {
-            let row = UseSourceRow::decode(&row)?;
-            if oldest.is_none_or(|oldest| row.listed_epoch < oldest)
+        for (_, row) in self.source_rows().await? {
+            // It could not report a late deployment. A wrong clock only delays removals here.
+            let listed = if self.is_silent(&row) { 0 } else { row.listed_epoch };
+            if oldest.is_none_or(|oldest| listed < oldest)
                 && self.scopes.compile(&row.scope)?.covers(name)
             {
-                oldest = Some(row.listed_epoch);
+                oldest = Some(listed);
             }
         }
         let Some(listed) = oldest else { return Ok(None) };

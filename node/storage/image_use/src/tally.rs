@@ -149,7 +149,7 @@ impl UseTracker {
         }
         let (mut tags, mut digests) = (BTreeSet::new(), BTreeSet::new());
         for (tag, digest) in keys.iter().flatten() {
-            tags.extend(tag.as_ref().filter(|tag| !tally.tags.contains_key(tag)));
+            tags.extend(tag.as_ref().filter(|tag| !tally.tags.contains_key(*tag)));
             digests.extend(digest.filter(|digest| !tally.containing.contains_key(digest)));
         }
         let tag_keys: Vec<_> = tags.iter().map(|tag| TagTable::key(name, tag)).collect();

@@ -37,6 +37,13 @@ impl OtherSites for Replicator {
         self.sites.iter().any(|it| it.peer.name == site && it.is_connected())
     }
 
+    fn note_silence(&self, site: &str, repository: &RepositoryName) {
+        self.sites
+            .iter()
+            .filter(|it| it.peer.name == site)
+            .for_each(|it| it.note_silence(repository));
+    }
+
     async fn query(
         &self,
         site: &str,

@@ -205,3 +205,28 @@ async fn a_full_cache_evicts_images_in_use_last_and_waits_for_no_report() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn silence_pauses_pending_removals_and_a_removed_source_leaves_a_grace_period() {
+    let node = TestNode::on(engine_on(empty_rows().await, Duration::ZERO), DAY);
+    node.client.push_image(1, &["unused"]).await;
+    node.client.push_image(2, &["v1"]).await;
+    let images = [used(Some("v1"), Some(Digest::sha256(b"of another registry")))];
+    assert_eq!(node.report("prod", &images).await.missing, 0);
+    node.collect().await;
+    node.report("prod", &images).await;
+    sleep(DAY).await;
+    assert_eq!(node.collect().await, 1);
+    assert_eq!(node.client.tags().await, ["unused", "v1"]);
+
+    for exists in [true, false] {
+        let removal = UseReport { step: ReportStep::Remove, ..listing("prod") };
+        assert_eq!(node.tracker.report(&removal).await.unwrap().is_some(), exists);
+    }
+    node.collect().await;
+    assert_eq!(node.client.tags().await, ["v1"]);
+    sleep(DAY).await;
+    node.collect().await;
+    assert_eq!(node.client.resolve("v1").await, None);
+    assert!(!node.tracker.has_own_sources().await.unwrap());
+}

@@ -8,8 +8,12 @@ use zot_contract::{
     UseReport, UserName,
     suite::{SuiteClient, content},
 };
-use zot_ports::Error;
-use zot_storage::{ProjectWriteCheck, format::lower_format, tables::SchemaTable};
+use zot_ports::{Error, metadata::RawValue};
+use zot_storage::{
+    ProjectWriteCheck,
+    format::lower_format,
+    tables::{ProjectTable, SchemaTable},
+};
 
 use super::{
     faulty_rows::FaultyRows,
@@ -105,6 +109,10 @@ async fn queries_count_each_workload_once_and_end_with_the_scope_or_the_source()
         .report(&UseReport { step: ReportStep::Remove, ..listing("staging") })
         .await
         .unwrap();
+    assert_eq!(registry.find_used_images(cx, repository, &[], 1).await.unwrap(), []);
+    assert_eq!(node.tracker.sources().await.unwrap().len(), 1);
+    sleep(DAY).await;
+    node.settle(&[]).await;
     assert_eq!(list("").await, (String::new(), false));
 }
 
@@ -133,4 +141,19 @@ async fn reports_and_their_grants_need_the_new_format_which_a_downgrade_undoes()
     node.report("prod", &[]).await;
     assert_eq!(format().await, 5);
     assert_eq!(lower_format(rows).await.unwrap(), Some(2));
+    let role = ProjectTable::key("record/role/r").put(&RawValue(r#"["viewWorkloads"]"#.into()));
+    rows.apply([role]).await.unwrap();
+    assert_eq!(crate::records_with_new_actions(rows).await.unwrap(), ["role/r"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_account_cannot_take_the_room_of_all_sources() {
+    let node = TestNode::start().await;
+    for number in 0..=250 {
+        assert_eq!(node.begin(&format!("host{number}")).await.is_ok(), number < 250);
+    }
+    node.tracker
+        .report(&UseReport { reporter: "other".to_owned(), ..listing("prod") })
+        .await
+        .unwrap();
 }
