@@ -134,15 +134,10 @@ impl StorageNode {
         stores::import_changed_layouts(&stores).await?;
         let project_markers = ProjectMarkers::open(config, &projects, &stores, &numbers).await?;
         let events = EventHub::open(config, &projects, &stores)?;
-        let limit = RepositoryLimit::new(
-            config.storage.all.max_repos,
-            stores.iter().map(|store| &store.engine.content),
-        );
+        let contents = stores.iter().map(|store| &store.engine.content);
+        let limit = RepositoryLimit::new(config.storage.all.max_repos, contents);
         let registry = registry.with_repository_limit(limit.clone());
-        let routes: BTreeMap<_, _> = routes
-            .into_iter()
-            .map(|(route, engine)| (route, engine.with_repository_limit(limit.clone())))
-            .collect();
+        routes.values_mut().for_each(|it| *it = it.clone().with_repository_limit(limit.clone()));
         let has_routes = !routes.is_empty();
         let routed = Arc::new(RoutedRegistry::new(registry.clone(), routes));
         routed.warn_of_hidden(config).await;

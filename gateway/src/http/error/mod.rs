@@ -209,9 +209,7 @@ impl From<RegistryError> for HttpRefusal {
                 .detail("usedBytes", used),
             // The specification's status for an algorithm that a registry does not support.
             RegistryError::OlderMember { .. } => Self::new(S::BAD_REQUEST, C::Unsupported).detail("reason", error),
-            RegistryError::DigestMismatch { expected, found } => {
-                Self::new(S::BAD_REQUEST, C::DigestInvalid).detail("digest", expected).detail("found", found)
-            }
+            RegistryError::DigestMismatch { expected, found } => Self::new(S::BAD_REQUEST, C::DigestInvalid).detail("digest", expected).detail("found", found),
             RegistryError::UploadUnknown { upload } => Self::new(S::NOT_FOUND, C::BlobUploadUnknown).detail("upload", upload),
             RegistryError::UploadOffset { upload, expected, found } => misplaced(upload, expected, found),
             // The client that lost the race may ask for the upload's status and continue from
