@@ -162,7 +162,7 @@ fn source_row(frame: &PageFrame, UseSourceView { source, may_remove }: &UseSourc
             td {
                 @if *may_remove {
                     button.danger data-delete={ "/zot/api/v1/in-use/sources/" (link::encoded(&source.name)) }
-                        data-name={ "the source " (source.name) ", and let retention remove its images at once, even if they still run" } aria-label={ "Remove " (source.name) } hidden { "Remove" }
+                        data-name={ "the source " (source.name) ", and let retention remove its images after the grace period, even if they still run" } aria-label={ "Remove " (source.name) } hidden { "Remove" }
                 }
             }
         }

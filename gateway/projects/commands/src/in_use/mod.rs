@@ -45,7 +45,7 @@ pub enum InUseCommand {
     },
     /// List the sources, with the time of their last report.
     Sources,
-    /// Remove a source. Its images lose their protection at once, so to replace a source, report under
+    /// Remove a source. Its images stay only for the grace period, so to replace a source, report under
     /// the new name first.
     RemoveSource {
         /// The source.
