@@ -39,11 +39,10 @@ const IMAGES_MAX: u64 = 100_000;
 const COLLECTIONS: usize = 4;
 const CONFIG: &[u8] = br#"{"os":"linux","architecture":"amd64"}"#;
 
-/// The images and the sources. All manifests differ, but they share their layer.
+/// The images of the fleet. All manifests differ, but they share their layer.
 #[derive(Clone)]
 struct ReportingFleet {
     repositories: u64,
-    sources: u64,
     layer: Blob,
 }
 
@@ -53,7 +52,7 @@ pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
     let repositories = bench.plan.stores.last().context("a size")?.min(&IMAGES_MAX).div_ceil(TAGS);
     let (sources, layer) = (repositories.div_ceil(5), BlobFamily::new(KIB).unique());
     let (fleet, scanner) =
-        (ReportingFleet { repositories, sources, layer }, install_scanner(&bench.scratch)?);
+        (ReportingFleet { repositories, layer }, install_scanner(&bench.scratch)?);
     let policy = json!({ "repositories": ["**"], "keepTags": "none", "deleteUntagged": true });
     let storage = json!({
         "gcDelay": "1s", "gcInterval": "24h", "gcTimeWindow": closed_gc_window(),
