@@ -60,10 +60,10 @@ pub(crate) struct InUseRequest {
     body: JsonBody,
 }
 
-pub(crate) fn section() -> ApiSection {
+fn operations() -> [(InUseOperation, ApiOperation); 6] {
     use ApiMethod::{Delete, Get, Post, Put};
     let new = ApiOperation::new;
-    let operations = [
+    [
         (
             InUseOperation::Report,
             ApiOperation {
@@ -140,10 +140,13 @@ pub(crate) fn section() -> ApiSection {
                 )
             },
         ),
-    ];
+    ]
+}
+
+pub(crate) fn section() -> ApiSection {
     // The tests of the description fail if the text is malformed.
     let components = serde_json::from_str(include_str!("schemas.json")).unwrap_or_default();
-    operations.into_iter().fold(ApiSection::new(components), |section, (operation, declared)| {
+    operations().into_iter().fold(ApiSection::new(components), |section, (operation, declared)| {
         section.route(declared, move |names: RawPathParams, query: ApiQuery, body: JsonBody| {
             let source = names.iter().map(|(_, name)| name).collect();
             ready(Extension(InUseRequest { operation, source, query, body }))

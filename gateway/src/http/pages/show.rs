@@ -146,7 +146,8 @@ impl BrowserRequest<'_> {
         let untagged = self.finder.search.untagged(reader, &pasted(&wanted.text)).await?;
         let found = self
             .with_index(move |index| {
-                let has_names = asked.text.is_empty() && asked.offset == 0;
+                let has_names =
+                    asked.text.is_empty() && asked.offset == 0 && asked.in_use.is_none();
                 let names =
                     if has_names { index.names(&asked.within) } else { NameGroups::default() };
                 (index.find(&asked, &untagged), names)
