@@ -107,7 +107,7 @@ impl ImageUsage for RemovalApprovals {
                 if let ManifestReference::Digest(digest) = reference
                     && manifests
                         .unchanged(&ManifestTable::key(&name, &digest).raw)
-                        .holds(Some(pending.version))
+                        .holds(Some(pending.image_version))
                 {
                     if pending.evicted_in_use.is_some() {
                         continue;
@@ -154,9 +154,12 @@ impl ImageUsage for RemovalApprovals {
         for (ProposedRemoval { reference, digest, version }, key) in
             proposed.into_values().zip(keys)
         {
-            let known =
-                stored.get(key.clone())?.map(|row| row.value).filter(|it| it.version == version);
-            let mut pending = known.unwrap_or(PendingRemovalRow { version, ..Default::default() });
+            let known = stored
+                .get(key.clone())?
+                .map(|row| row.value)
+                .filter(|it| it.image_version == version);
+            let mut pending =
+                known.unwrap_or(PendingRemovalRow { image_version: version, ..Default::default() });
             if tally.images.contains_key(&digest) && pending.evicted_in_use != Some(true) {
                 continue;
             }
@@ -204,7 +207,7 @@ impl ImageUsage for RemovalApprovals {
             {
                 let evicted_in_use = Some(is_in_use);
                 let pending = PendingRemovalRow {
-                    version: row.version,
+                    image_version: row.version,
                     evicted_in_use,
                     ..Default::default()
                 };

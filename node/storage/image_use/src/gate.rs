@@ -56,9 +56,9 @@ impl UseTracker {
         }
         let Some(site) = elsewhere.unreachable else { return Ok(()) };
         Err(RegistryError::Unavailable {
-            what: "a replication site at which the image may be in use",
+            what: "a site that may use the image (wait, or force the deletion)",
             retry_after: RETRY_AFTER,
-            source: format!("{site} does not respond: wait for it, or force the deletion").into(),
+            source: format!("{site} does not respond").into(),
         })
     }
 }

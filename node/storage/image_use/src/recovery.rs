@@ -160,7 +160,7 @@ impl UseTracker {
         let metadata = &self.stores.engine(name).content.metadata;
         retry_conflicts(|| async {
             match metadata.read(ManifestTable::key(name, digest)).await? {
-                Some(row) if row.version == pending.version => {
+                Some(row) if row.version == pending.image_version => {
                     metadata.apply([row.replace(&row)]).await
                 }
                 _ => Ok(true),

@@ -38,7 +38,7 @@ pub struct ImageUseField {
 pub struct PendingRemovalRow {
     /// The row counts only for this version of the tag or manifest.
     #[prost(uint64, tag = "1")]
-    pub version: u64,
+    pub image_version: u64,
     /// The epoch of each site, by its ID, after the image had become a candidate.
     #[prost(btree_map = "fixed64, uint64", tag = "2")]
     pub epochs: BTreeMap<u64, u64>,
