@@ -8,7 +8,6 @@ administer() {
 
 # Installs a registry that trusts the service accounts of this Kubernetes, and the reporter as a release of its own.
 install_reporter() {
-  kubectl create clusterrolebinding issuer-keys --clusterrole system:service-account-issuer-discovery --group system:unauthenticated
   jq -n --rawfile users htpasswd --arg address "$REGISTRY" '{
     service: {type: "ClusterIP", clusterIP: $address}, mountSecret: true, secretFiles: {htpasswd: $users}, mountConfig: true, configFiles: {"config.json": {
       storage: {rootDirectory: "/var/lib/registry", gcDelay: "10s", imagesInUse: {gracePeriod: "0s"},
@@ -16,6 +15,7 @@ install_reporter() {
       http: {address: "0.0.0.0", port: "5000", auth: {htpasswd: {path: "/secret/htpasswd"}},
         accessControl: {adminPolicy: {users: ["alice"], actions: ["read", "create", "update", "delete"]}}},
       projects: {enable: true, robotIssuers: [{issuer: "https://kubernetes.default.svc", audiences: ["http://zot:5000"],
+        discoveryTokenFile: "/var/run/secrets/kubernetes.io/serviceaccount/token",
         certificateAuthorityFile: "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"}]}
     } | tojson}
   }' >values.yaml

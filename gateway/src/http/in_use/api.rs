@@ -225,7 +225,10 @@ async fn list_images(call: &HandlerContext<'_>, query: &ApiQuery) -> Result<Valu
         cursor: text("cursor")?,
     };
     let found = search_images(call, &wanted, limit).await?;
-    let missing: u64 = sources::list_sources(call).await?.iter().map(|it| it.source.missing).sum();
+    // The sources need every node, but the workloads of one repository only its owner.
+    let is_by_name = !wanted.image.is_empty() && wanted.vulnerability.is_empty();
+    let sources = if is_by_name { Vec::new() } else { sources::list_sources(call).await? };
+    let missing: u64 = sources.iter().map(|it| it.source.missing).sum();
     let images = found.images.iter().map(|UsedImageView { repository, used, refusal }| {
         let named = used.named.iter().map(|it| json!({ "source": it.source, "name": it.name }));
         json!({
