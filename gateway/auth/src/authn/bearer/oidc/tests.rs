@@ -110,6 +110,11 @@ impl Served {
             Some(url) => format!("307 Elsewhere\r\nlocation: {url}"),
             None if *self.broken.lock() => "500 Broken".to_owned(),
             None if token != *self.token.lock() => "403 Forbidden".to_owned(),
+            None if text.contains("/openid/v1/jwks")
+                && !text.contains("application/jwk-set+json") =>
+            {
+                "406 Not Acceptable".to_owned()
+            }
             None => "200 OK".to_owned(),
         };
         let body = if text.contains("/keys") || text.contains("/openid/v1/jwks") {
