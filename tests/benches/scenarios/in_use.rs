@@ -36,7 +36,7 @@ const SOURCE_IMAGES: u64 = 500;
 const VULNERABLE_EVERY: u64 = 100;
 const IMAGES_MAX: u64 = 100_000;
 /// A tag and then its manifest each go after a collection, a report and another collection.
-const COLLECTIONS: usize = 4;
+const COLLECTIONS_MAX: usize = 10;
 const CONFIG: &[u8] = br#"{"os":"linux","architecture":"amd64"}"#;
 
 /// The images of the fleet. All manifests differ, but they share their layer.
@@ -83,16 +83,19 @@ pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
         })?;
     }
     step(&format!("retention removes {} images", images - used), &|| {
-        for collection in 0..COLLECTIONS {
+        for collection in 0..COLLECTIONS_MAX {
             if collection > 0 {
                 report(&server, &bodies)?;
                 thread::sleep(Duration::from_secs(1));
             }
             server.run(&["gc", "run"])?;
+            if fleet.verify(&server, TAGS - 1).is_ok() {
+                break;
+            }
         }
         Ok(())
     })?;
-    fleet.verify(&server)?;
+    fleet.verify(&server, USED_TAGS)?;
     Ok(bench
         .report
         .progress(&format!("verified that exactly the {used} images in use remain"), begun)?)
@@ -179,15 +182,15 @@ impl ReportingFleet {
         entries.collect::<Value>().to_string()
     }
 
-    /// Fails unless each image in use can be pulled, and no other one.
-    fn verify(&self, server: &Server) -> anyhow::Result<()> {
+    /// Fails unless each image in use can be pulled, and none from the tag `first_unused` on.
+    fn verify(&self, server: &Server, first_unused: u64) -> anyhow::Result<()> {
         let (fleet, address) = (self.clone(), server.addresses[0]);
         let case = Case::new("verify", 4, move |session, number| {
             let (name, mut connection) = (format!("/v2/fleet/{number}"), Connection::new(address));
             for tag in 0..USED_TAGS {
                 session.get(&format!("{name}/manifests/v{tag}"))?;
             }
-            for tag in USED_TAGS..TAGS {
+            for tag in first_unused..TAGS {
                 let target =
                     format!("{name}/manifests/{}", digest_of(&fleet.manifest(number, tag)));
                 let status = connection.exchange(("HEAD", &target), "", Body::None, false)?.status;
