@@ -83,7 +83,8 @@ async fn only_what_runs_stays(shape: Shape, base: Settings) {
         used.extend([format!("{name}:v1"), format!("{name}@{}", running.digest())]);
     }
     report(client, "retired", &used[..0]).await;
-    for _ in 0..2 {
+    // The first run under new rules may skip a repository.
+    for _ in 0..3 {
         assert_eq!(report(client, "prod", &used).await["missing"], 0);
         let output = collect(client).await;
         assert!(output.contains("wait for the next report"), "{output}");
@@ -98,15 +99,11 @@ async fn only_what_runs_stays(shape: Shape, base: Settings) {
     assert!(plan.contains("in use by 2 workloads"), "{plan}");
 
     assert!(as_root(client.delete("/zot/api/v1/in-use/sources/retired")).await.status.is_success());
-    wait::until("the tags are gone", async || {
-        collect(client).await;
-        let mut left = 0;
-        for name in names {
-            left += client.tags(name).await.len();
-        }
-        left == names.len()
-    })
-    .await;
+    report(client, "prod", &used).await;
+    collect(client).await;
+    for name in names {
+        assert_eq!(client.tags(name).await, ["v1"]);
+    }
     used.extend(names.map(|name| format!("{name}:late")));
     assert_eq!(report(client, "prod", &used).await["restored"], 3);
     for name in names {
