@@ -35,8 +35,9 @@ const SOURCE_IMAGES: u64 = 500;
 /// One in so many repositories has the vulnerability.
 const VULNERABLE_EVERY: u64 = 100;
 const IMAGES_MAX: u64 = 100_000;
-/// A tag and then its manifest each go after a collection, a report and another collection.
-const COLLECTIONS_MAX: usize = 10;
+/// A tag and then its manifest each go after a collection, a report and another collection. One more
+/// is for the delays. Polling cannot replace this number: a `HEAD` request postpones a removal.
+const COLLECTIONS: usize = 5;
 const CONFIG: &[u8] = br#"{"os":"linux","architecture":"amd64"}"#;
 
 /// The images of the fleet. All manifests differ, but they share their layer.
@@ -83,19 +84,16 @@ pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
         })?;
     }
     step(&format!("retention removes {} images", images - used), &|| {
-        for collection in 0..COLLECTIONS_MAX {
+        for collection in 0..COLLECTIONS {
             if collection > 0 {
                 report(&server, &bodies)?;
-                thread::sleep(Duration::from_secs(1));
+                thread::sleep(Duration::from_secs(2));
             }
             server.run(&["gc", "run"])?;
-            if fleet.verify(&server, TAGS - 1).is_ok() {
-                break;
-            }
         }
         Ok(())
     })?;
-    fleet.verify(&server, USED_TAGS)?;
+    fleet.verify(&server)?;
     Ok(bench
         .report
         .progress(&format!("verified that exactly the {used} images in use remain"), begun)?)
@@ -182,15 +180,15 @@ impl ReportingFleet {
         entries.collect::<Value>().to_string()
     }
 
-    /// Fails unless each image in use can be pulled, and none from the tag `first_unused` on.
-    fn verify(&self, server: &Server, first_unused: u64) -> anyhow::Result<()> {
+    /// Fails unless each image in use can be pulled, and no other one.
+    fn verify(&self, server: &Server) -> anyhow::Result<()> {
         let (fleet, address) = (self.clone(), server.addresses[0]);
         let case = Case::new("verify", 4, move |session, number| {
             let (name, mut connection) = (format!("/v2/fleet/{number}"), Connection::new(address));
             for tag in 0..USED_TAGS {
                 session.get(&format!("{name}/manifests/v{tag}"))?;
             }
-            for tag in first_unused..TAGS {
+            for tag in USED_TAGS..TAGS {
                 let target =
                     format!("{name}/manifests/{}", digest_of(&fleet.manifest(number, tag)));
                 let status = connection.exchange(("HEAD", &target), "", Body::None, false)?.status;
