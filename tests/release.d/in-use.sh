@@ -10,7 +10,7 @@ administer() {
 install_reporter() {
   jq -n --rawfile users htpasswd --arg address "$REGISTRY" '{
     service: {type: "ClusterIP", clusterIP: $address}, mountSecret: true, secretFiles: {htpasswd: $users}, mountConfig: true, configFiles: {"config.json": {
-      storage: {rootDirectory: "/var/lib/registry", gcDelay: "10s", imagesInUse: {gracePeriod: "0s"},
+      storage: {rootDirectory: "/var/lib/registry", gcDelay: "5s", imagesInUse: {gracePeriod: "0s"},
         retention: {delay: "1s", holdFor: "0s", policies: [{repositories: ["**"], keepTags: "none", deleteUntagged: true}]}},
       http: {address: "0.0.0.0", port: "5000", auth: {htpasswd: {path: "/secret/htpasswd"}},
         accessControl: {adminPolicy: {users: ["alice"], actions: ["read", "create", "update", "delete"]}}},
@@ -81,9 +81,10 @@ test_images_in_use() {
     # From its first report on, retention waits for the source.
     run_job fleet-zot-reporter
     deploy_workloads
-    for _ in {1..8}; do
+    # The tag and the manifest take two runs each, after `gcDelay`. Polling the manifest would postpone its removal.
+    for _ in {1..5}; do
+      sleep 5
       administer gc run
-      [ "$(status_of unused)" != 404 ] || break
       run_job fleet-zot-reporter
     done
     administer in-use workloads
