@@ -40,10 +40,7 @@ declare_calls! {
         /// Returns the size of a blob without reading it.
         #[call(StatBlob, scope = Repository(repository), effect = Read, needs = Any)]
         async fn stat_blob(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            digest: &Digest,
+            &self, cx: &CallContext, repository: &RepositoryName, digest: &Digest,
         ) -> Result<BlobInfo>;
 
         /// Reads a blob, or a part of it.
@@ -88,10 +85,7 @@ declare_calls! {
         /// manifest of the repository needs it, unless the registry imitates Distribution.
         #[call(DeleteBlob, scope = Repository(repository), effect = Change, needs = Delete)]
         async fn delete_blob(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            digest: &Digest,
+            &self, cx: &CallContext, repository: &RepositoryName, digest: &Digest,
         ) -> Result<()>;
     }
 
@@ -116,20 +110,14 @@ declare_calls! {
         /// Opens an upload. Its content will be hashed with `algorithm` while it arrives.
         #[call(OpenUpload, scope = Repository(repository), effect = Change, needs = Create)]
         async fn open_upload(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            algorithm: DigestAlgorithm,
+            &self, cx: &CallContext, repository: &RepositoryName, algorithm: DigestAlgorithm,
         ) -> Result<UploadId>;
 
         /// Returns the size of an upload so far.
         // A `Change`, so that it goes to the same node as the other calls of the upload.
         #[call(UploadStatus, scope = Repository(repository), effect = Change, needs = Create)]
         async fn upload_status(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            upload: UploadId,
+            &self, cx: &CallContext, repository: &RepositoryName, upload: UploadId,
         ) -> Result<UploadStatus>;
 
         /// Appends a chunk. Returns the new status.
@@ -157,10 +145,7 @@ declare_calls! {
         /// Ends an upload and discards its bytes.
         #[call(CancelUpload, scope = Repository(repository), effect = Change, needs = Create)]
         async fn cancel_upload(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            upload: UploadId,
+            &self, cx: &CallContext, repository: &RepositoryName, upload: UploadId,
         ) -> Result<()>;
     }
 
@@ -185,19 +170,13 @@ declare_calls! {
         /// Returns the properties of a manifest without its bytes.
         #[call(StatManifest, scope = Repository(repository), effect = Read, needs = Any)]
         async fn stat_manifest(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            reference: &ManifestReference,
+            &self, cx: &CallContext, repository: &RepositoryName, reference: &ManifestReference,
         ) -> Result<ManifestInfo>;
 
         /// Returns a manifest.
         #[call(GetManifest, scope = Repository(repository), effect = Read, needs = Read)]
         async fn get_manifest(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            reference: &ManifestReference,
+            &self, cx: &CallContext, repository: &RepositoryName, reference: &ManifestReference,
         ) -> Result<StoredManifest>;
 
         /// Stores a manifest and points its tags to it. If the rule of one tag forbids that, no tag
@@ -205,10 +184,7 @@ declare_calls! {
         /// [`RegistryError::TagUnknown`].
         #[call(PutManifest, scope = Repository(repository), effect = Change, needs = Push)]
         async fn put_manifest(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            push: ManifestPush,
+            &self, cx: &CallContext, repository: &RepositoryName, push: ManifestPush,
         ) -> Result<PushedManifest>;
 
         /// Deletes a tag or a manifest. A tag as reference removes only this tag. A digest removes
@@ -236,11 +212,7 @@ declare_calls! {
         /// manifest, or if garbage collection has removed it.
         #[call(RestorePastTag, scope = Repository(repository), effect = Change, needs = Push)]
         async fn restore_past_tag(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            tag: &TagPush,
-            digest: &Digest,
+            &self, cx: &CallContext, repository: &RepositoryName, tag: &TagPush, digest: &Digest,
         ) -> Result<()>;
     }
 
@@ -254,18 +226,13 @@ declare_calls! {
         /// Lists the repositories that have ever had a manifest.
         #[call(ListRepositories, scope = Registry, effect = Read, needs = Catalog)]
         async fn list_repositories(
-            &self,
-            cx: &CallContext,
-            page: &PageRequest,
+            &self, cx: &CallContext, page: &PageRequest,
         ) -> Result<ListPage<RepositoryName>>;
 
         /// Lists the tags of a repository.
         #[call(ListTags, scope = Repository(repository), effect = Read, needs = Read)]
         async fn list_tags(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            page: &PageRequest,
+            &self, cx: &CallContext, repository: &RepositoryName, page: &PageRequest,
         ) -> Result<ListPage<Tag>>;
 
         /// Lists the manifests of the repository whose subject is `subject`, ordered by digest. The
@@ -292,20 +259,14 @@ declare_calls! {
         /// the name [`Tag::of_digest`]. The result page then starts after a digest.
         #[call(ListImages, scope = Repository(repository), effect = Read, needs = Read)]
         async fn list_images(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            page: &PageRequest,
+            &self, cx: &CallContext, repository: &RepositoryName, page: &PageRequest,
         ) -> Result<ListPage<TaggedImage>>;
 
         /// Lists what a tag pointed to before, or what all tags did, as far as the registry
         /// remembers it: the last change first, at most [`PAST_TAGS_MAX`].
         #[call(ListPastTags, scope = Repository(repository), effect = Read, needs = Read)]
         async fn list_past_tags(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            tag: Option<&Tag>,
+            &self, cx: &CallContext, repository: &RepositoryName, tag: Option<&Tag>,
         ) -> Result<Vec<PastTag>>;
 
         /// Returns the known vulnerabilities of manifests of a repository, in the order of
@@ -314,11 +275,7 @@ declare_calls! {
         /// is.
         #[call(FindScans, scope = Repository(repository), effect = Read, needs = Read)]
         async fn find_scans(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            digests: &[Digest],
-            whole: bool,
+            &self, cx: &CallContext, repository: &RepositoryName, digests: &[Digest], whole: bool,
         ) -> Result<Vec<Option<Bytes>>>;
 
         /// Describes manifests of a repository, in the order of `digests`. A manifest is `None` if
@@ -329,10 +286,7 @@ declare_calls! {
         /// the first one, the call fails.
         #[call(DescribeImages, scope = Repository(repository), effect = Read, needs = Read)]
         async fn describe_images(
-            &self,
-            cx: &CallContext,
-            repository: &RepositoryName,
-            digests: &[Digest],
+            &self, cx: &CallContext, repository: &RepositoryName, digests: &[Digest],
         ) -> Result<Vec<Option<DescribedImage>>>;
     }
 
