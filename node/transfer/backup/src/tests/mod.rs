@@ -426,7 +426,7 @@ async fn only_an_empty_directory_or_one_with_backups_is_written_to() {
     ));
     BackupDirectory::open(target.path()).await.unwrap();
     drop(held);
-    fs::write(target.path().join("zot-backup.json"), r#"{"version":4}"#).unwrap();
+    fs::write(target.path().join("zot-backup.json"), r#"{"version":5}"#).unwrap();
     assert!(open(target.path()).await.unwrap_err().contains("newer release"));
     let (root, _local) = local().await;
     assert!(open(root.path()).await.unwrap_err().contains("root directory of a registry"));
