@@ -64,6 +64,8 @@ pub struct StorageNode {
     private_copies: Arc<PrivateCopies>,
     /// The replication with other sites and targets, if that is configured.
     replicator: Option<Arc<Replicator>>,
+    /// The images that workloads use.
+    pub(crate) image_use: Arc<zot_image_use::UseTracker>,
     /// The sinks and webhooks of events.
     events: Arc<EventHub>,
     /// The repositories of this node, if it belongs to a cluster.
@@ -129,15 +131,10 @@ impl StorageNode {
         stores::import_changed_layouts(&stores).await?;
         let project_markers = ProjectMarkers::open(config, &projects, &stores, &numbers).await?;
         let events = EventHub::open(config, &projects, &stores)?;
-        let limit = RepositoryLimit::new(
-            config.storage.all.max_repos,
-            stores.iter().map(|store| &store.engine.content),
-        );
+        let contents = stores.iter().map(|store| &store.engine.content);
+        let limit = RepositoryLimit::new(config.storage.all.max_repos, contents);
         let registry = registry.with_repository_limit(limit.clone());
-        let routes: BTreeMap<_, _> = routes
-            .into_iter()
-            .map(|(route, engine)| (route, engine.with_repository_limit(limit.clone())))
-            .collect();
+        routes.values_mut().for_each(|it| *it = it.clone().with_repository_limit(limit.clone()));
         let has_routes = !routes.is_empty();
         let routed = Arc::new(RoutedRegistry::new(registry.clone(), routes));
         routed.warn_of_hidden(config).await;
@@ -153,12 +150,16 @@ impl StorageNode {
         // repository belongs to.
         let pull_through = Arc::new(upstreams::open(registry, Arc::clone(&routed), config, tasks)?);
         let registry: Arc<dyn Registry> = Arc::clone(&pull_through) as _;
+        let image_use =
+            stores::image_use::protect(config, &routed, &pull_through, ownership, &mut stores);
         let all = stores.iter().map(|store| store.engine.clone()).collect();
         let replicated =
             ReplicatedStores { routed, all, owns: ownership_filter(ownership.cloned()) };
         let replicator = Replicator::open(config, replicated, tasks)
             .map_err(|error| OpenStoreError::new("extensions.replication", error))?;
-        let registry = replicator.iter().fold(registry, |registry, it| it.around(registry));
+        replicator.iter().for_each(|it| it.share_use(&image_use));
+        let registry =
+            image_use.around(replicator.iter().fold(registry, |inner, it| it.around(inner)));
         let journal = JobJournal::default();
         let each: Vec<_> = stores.iter().map(OpenedStore::collecting).collect();
         let registry = RetentionPreviews::around(registry, &each, &numbers, &projects, &journal);
@@ -179,6 +180,7 @@ impl StorageNode {
             pull_through,
             private_copies,
             replicator,
+            image_use,
             events,
             ownership: ownership.cloned(),
             scans,

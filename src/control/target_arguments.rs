@@ -19,7 +19,7 @@ pub(crate) struct TargetArguments {
     #[arg(
         value_name = "CONFIG",
         required = true,
-        conflicts_with_all = ["registry", "login", "password_stdin", "ca_file"]
+        conflicts_with_all = ["registry", "login", "password_stdin", "password_file", "ca_file"]
     )]
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]
@@ -46,7 +46,9 @@ pub(crate) fn is_remote(
     let mut others = words
         .windows(2)
         .skip(commands.count())
-        .filter(|pair| !["--ca-file", "--bundle", "--login"].contains(&&*pair[0]))
+        .filter(|pair| {
+            !["--ca-file", "--password-file", "--bundle", "--login"].contains(&&*pair[0])
+        })
         .map(|pair| &*pair[1])
         .filter(|word| !word.starts_with("--bundle="));
     if words.iter().any(|word| word == "--registry" || word.starts_with("--registry=")) {

@@ -190,6 +190,8 @@ impl From<RegistryError> for HttpRefusal {
                 .detail("tag", tag)
                 .detail("digest", digest)
                 .detail("reason", &error),
+            RegistryError::ImageInUse { workloads, .. } => Self::new(S::CONFLICT, C::Denied).detail("workloads", workloads).detail("reason", &error),
+            RegistryError::ReportRefused { reason } => Self::new(S::CONFLICT, C::Denied).detail("reason", reason),
             // Scripts for zot look for its status and the code's own message, which a `reason`
             // would replace.
             RegistryError::ManifestTagged { digest, tags, .. } => Self::new(S::CONFLICT, C::ManifestInvalid)
@@ -207,9 +209,7 @@ impl From<RegistryError> for HttpRefusal {
                 .detail("usedBytes", used),
             // The specification's status for an algorithm that a registry does not support.
             RegistryError::OlderMember { .. } => Self::new(S::BAD_REQUEST, C::Unsupported).detail("reason", error),
-            RegistryError::DigestMismatch { expected, found } => {
-                Self::new(S::BAD_REQUEST, C::DigestInvalid).detail("digest", expected).detail("found", found)
-            }
+            RegistryError::DigestMismatch { expected, found } => Self::new(S::BAD_REQUEST, C::DigestInvalid).detail("digest", expected).detail("found", found),
             RegistryError::UploadUnknown { upload } => Self::new(S::NOT_FOUND, C::BlobUploadUnknown).detail("upload", upload),
             RegistryError::UploadOffset { upload, expected, found } => misplaced(upload, expected, found),
             // The client that lost the race may ask for the upload's status and continue from

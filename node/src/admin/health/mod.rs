@@ -3,6 +3,7 @@
 
 mod background;
 mod disks;
+mod image_use;
 mod notes;
 mod stores;
 
@@ -33,23 +34,26 @@ pub(super) async fn report(
     for store in node.stores() {
         reading.push(stores::read(store));
     }
-    let (readings, spaces, sites, redis) = tokio::join!(
+    let (readings, spaces, sites, redis, sources) = tokio::join!(
         join_all(reading),
         timeout(READ_WITHIN, disks::examine(node)),
         timeout(READ_WITHIN, background::failing_sites(node)),
         async { HealthFinding::of_redis(node.redis.as_ref()?.ping()).await },
+        timeout(READ_WITHIN, node.image_use.sources()),
     );
     let mut report = zot_process::process_report();
     report.findings.extend(redis);
     let is_readable = readings.iter().all(Result::is_ok);
     stores::describe(node, readings, &mut report);
-    match (spaces, sites) {
-        (Ok(spaces), Ok(sites)) => {
+    match (spaces, sites, sources) {
+        (Ok(spaces), Ok(sites), Ok(Ok(sources))) => {
             report.add_findings(spaces);
             report.add_findings(sites);
+            report.add_findings(sources.iter().filter_map(image_use::silence).collect());
+            report.add_findings(sources.iter().filter_map(image_use::missing_images).collect());
         }
         _ if is_readable => {
-            let cause = "the disks, the quotas or the replication queues could not be read in time";
+            let cause = "the disks, the quotas, the sources of images in use or the replication queues could not be read in time";
             report.findings.push(HealthCheck::UNCHECKED.problem("", cause));
         }
         // The finding about the store says why.
