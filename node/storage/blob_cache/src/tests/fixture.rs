@@ -174,7 +174,7 @@ impl Fixture {
     pub(super) async fn landed(&self) {
         let cache = &self.blobs.cache;
         let is_idle = || {
-            cache.fetches.available_permits() == FETCHES_MAX
+            cache.fetches.used() == 0
                 && self.blobs.background_checks.available_permits() == DigestCheck::BACKGROUND_MAX
         };
         until(|| cache.state.lock().flights.count() == 0 && is_idle()).await;
