@@ -84,6 +84,8 @@ fn what_is_deployed_with_tls_differs_in_tls_alone() {
     let [plain, mut tls] = ["config.json", "config.tls.json"]
         .map(|name| Config::load(&folder.join(name)).unwrap().config);
     assert!(tls.http.tls.take().is_some(), "clients are served over TLS");
+    assert!(tls.http.trusted_proxies.is_empty(), "with TLS passthrough, clients write all headers");
+    tls.http.trusted_proxies.clone_from(&plain.http.trusted_proxies);
     tls.http.port = plain.http.port;
     tls.http.external_url.clone_from(&plain.http.external_url);
     if let Some(cluster) = &mut tls.cluster {
