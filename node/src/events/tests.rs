@@ -234,7 +234,7 @@ proptest! {
         answers in prop::collection::vec(any_answer(), 0..100),
         refused in any::<bool>(),
     ) {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let engine = Engine::in_memory().with_events(vec![7]);
             let mut expected: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -151,7 +151,7 @@ fn assert_survives(given: &RegistryError) {
 fn every_error_comes_back_as_it_went_in() {
     let first = RegistryError::NameUnknown { repository: "a/b".parse().unwrap() };
     let all: Vec<RegistryError> = std::iter::successors(Some(first), after).collect();
-    assert_eq!(all.len(), 26);
+    assert_eq!(all.len(), 28);
     all.iter().for_each(assert_survives);
     invalid_manifests()
         .into_iter()
@@ -208,7 +208,7 @@ fn an_unknown_error_from_a_newer_release_keeps_its_retry_hint() {
         Some(Duration::from_secs(2))
     );
     // A field that this release does not have, as a later one would send it.
-    let unknown = vec![0xfa, 0x01, 0x00];
+    let unknown = vec![0xfa, 0x7f, 0x00];
     assert_eq!(
         retry_after(&error(&with_error(Code::Unavailable, unknown.clone()))),
         Some(RETRY_AFTER)

@@ -282,7 +282,7 @@ proptest! {
 
     #[test]
     fn a_sink_that_applies_all_events_knows_the_tags(changes in prop::collection::vec((0..4_u64, 0..3_usize, any::<bool>()), 1..20)) {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let stores = Stores::new();
             let engines = [engine_at(&stores, 100), engine_at(&stores, 200)];
@@ -303,7 +303,7 @@ proptest! {
 #[test]
 fn the_time_of_an_event_is_that_of_its_change() {
     let before = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async {
         let engine = Stores::new().engine().with_events(vec![1]);
         client(&engine, "app").put(ManifestBuilder::index(&[]).push(&["v1"])).await.unwrap();
