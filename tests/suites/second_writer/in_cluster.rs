@@ -143,14 +143,15 @@ async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_
             pulled.is_ok_and(|reply| reply.status == 200)
         })
         .await;
-        let (upload, key, collection) = tokio::join!(
+        let (upload, key) = tokio::join!(
             client.post("/v2/team/app/blobs/uploads/"),
             client.post("/zot/auth/apikey").basic("root", "secret").body("{}"),
-            client.post("/zot/api/v1/admin/gc/run").basic("root", "secret"),
         );
         upload.expect(503);
         key.expect(503);
-        assert!(collection.text().contains("has seen no quorum"), "{}", collection.text());
+        // A gateway sends operations only to owners, and the last view may not list this node as one.
+        let collection = cluster.node(CHANGED).run("gc run", &[]);
+        assert!(collection.stderr.contains("has seen no quorum"), "{collection:?}");
         assert_finds(client.base(), "problem quorum", "1 of its 3 nodes").await;
         assert!(cluster.node(CHANGED).terminate().await.success());
         cluster.node(CHANGED).set(path, right);
