@@ -82,7 +82,7 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "zot-replication",
         "zot-admin zot-config zot-contract zot-graph zot-image-use zot-macros zot-metrics zot-oci \
-         zot-registry-client zot-runtime zot-storage zot-tests zot-timing",
+         zot-registry-client zot-runtime zot-storage zot-timing",
     ),
     (
         "zot-registry-client",
@@ -227,6 +227,17 @@ fn arrows_between_our_crates_are_those_of_the_table() {
         }
     }
     assert_nothing("arrows", &wrong);
+}
+
+/// `cargo install` would compile it in vain.
+#[test]
+fn the_product_does_not_depend_on_the_test_harness() {
+    let harness = ["zot-services", "zot-simulation", "zot-tests"];
+    let mut wrong = dependencies();
+    wrong.retain(|name, used| {
+        !harness.contains(&name.as_str()) && harness.iter().any(|it| used.contains(*it))
+    });
+    assert_nothing("crates that need the test harness", &wrong.into_keys().collect::<Vec<_>>());
 }
 
 /// Dependencies of tests and build scripts count too.
