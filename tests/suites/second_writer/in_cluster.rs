@@ -127,7 +127,12 @@ async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_
     let mut cluster = builder.shared(&endpoints).sized(1, 3).start().await;
     let client = cluster.gateway(0).client();
     client.patient().push_image("other/app", "v1", &image(1)).await;
-    cluster.terminate().await;
+    cluster.all_nodes_up().await;
+    assert!(cluster.gateway(0).terminate().await.success());
+    // The last node has no quorum to record its shutdown, so it stays an owner and gets operations.
+    for node in [0, 1, CHANGED] {
+        assert!(cluster.node(node).terminate().await.success());
+    }
     let old = copy_of(&server).await;
     let mut store = endpoints.store();
     store["rootDirectory"] = json!(cluster.directory().join("team"));
@@ -143,15 +148,14 @@ async fn a_node_that_starts_first_with_an_old_database_or_its_own_route_accepts_
             pulled.is_ok_and(|reply| reply.status == 200)
         })
         .await;
-        let (upload, key) = tokio::join!(
+        let (upload, key, collection) = tokio::join!(
             client.post("/v2/team/app/blobs/uploads/"),
             client.post("/zot/auth/apikey").basic("root", "secret").body("{}"),
+            client.post("/zot/api/v1/admin/gc/run").basic("root", "secret"),
         );
         upload.expect(503);
         key.expect(503);
-        // A gateway sends operations only to owners, and the last view may not list this node as one.
-        let collection = cluster.node(CHANGED).run("gc run", &[]);
-        assert!(collection.stderr.contains("has seen no quorum"), "{collection:?}");
+        assert!(collection.text().contains("has seen no quorum"), "{}", collection.text());
         assert_finds(client.base(), "problem quorum", "1 of its 3 nodes").await;
         assert!(cluster.node(CHANGED).terminate().await.success());
         cluster.node(CHANGED).set(path, right);
