@@ -273,6 +273,25 @@ async fn deletions_on_a_disk_without_any_space_make_room_for_pushes() {
 
 #[tokio::test]
 #[ignore = "needs root"]
+async fn a_refused_upload_does_not_keep_the_space_that_the_reserve_lacks() {
+    let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
+    let mut sandbox = disk.sandbox().start().await;
+    assert_eq!(sandbox.terminate().await.code(), Some(0));
+    // As after deletions that have used all of it.
+    std::fs::write(sandbox.root().join("_zot/metadata.redb.reserve"), "").unwrap();
+    let layer = bytes(1, 2 * LAYER_BYTES);
+    disk.fill(layer.len() as u64 + (2 << 20));
+    sandbox.restart().await;
+    let client = sandbox.client();
+    let upload = client.start_upload("a").await;
+    let finished = client.finish_upload(&upload, &digest_of(&layer), &layer).try_send().await;
+    // The registry may close the connection before the client has sent everything.
+    finished.into_iter().for_each(expect_unavailable);
+    until_pushes_work(&sandbox.client()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
 async fn a_rebuild_that_finds_no_space_keeps_the_records_of_users() {
     let disk = Disk::new(DISK_MEBIBYTES, PLAIN);
     let mut sandbox = disk

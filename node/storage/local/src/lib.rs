@@ -9,6 +9,7 @@ mod lock;
 mod metadata;
 mod parallel;
 mod paths;
+mod reserve;
 mod sessions;
 
 pub use backups::BackupDirectory;

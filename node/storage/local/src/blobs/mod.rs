@@ -27,7 +27,7 @@ use zot_ports::{
     blocking,
 };
 
-use crate::paths::StoragePaths;
+use crate::{paths::StoragePaths, reserve::DeletionReserve};
 use staged::FileStaged;
 
 pub use durable::{FileDurability, sync_file_system};
@@ -37,6 +37,7 @@ pub use durable::{FileDurability, sync_file_system};
 pub struct FilesystemBlobs {
     layout: StoragePaths,
     durability: FileDurability,
+    reserve: Arc<DeletionReserve>,
     /// Whether bytes were committed that may not be on the disk.
     is_behind: Arc<AtomicBool>,
 }
@@ -48,7 +49,8 @@ impl FilesystemBlobs {
         let layout = StoragePaths::new(root);
         let durability = FileDurability::new(durable);
         durability.create_directory(&layout.uploads())?;
-        Ok(Self { layout, durability, is_behind: Arc::default() })
+        let reserve = Arc::new(DeletionReserve::of(&layout.metadata()));
+        Ok(Self { layout, durability, reserve, is_behind: Arc::default() })
     }
 
     /// Notes that bytes were committed.
@@ -129,7 +131,9 @@ impl BlobStore for FilesystemBlobs {
         blocking(move || {
             let path = store.layout.upload(upload);
             let mut file = create(&path)?;
-            let written = file.write_all(&bytes).map_err(Error::file("write", &path));
+            let room = store.reserve.check_room(bytes.len() as u64);
+            let written =
+                room.and_then(|()| file.write_all(&bytes)).map_err(Error::file("write", &path));
             let stored = written.and_then(|()| store.durability.publish(&file, &path, &target));
             // Report the first failure, not that of the removal.
             stored.inspect(|()| store.committed()).inspect_err(|_| drop(remove(&path)))

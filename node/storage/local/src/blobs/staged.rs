@@ -133,9 +133,13 @@ impl StagedBytes for FileStaged {
     async fn write(&mut self, pieces: Vec<Bytes>) -> Result<()> {
         self.settle().await?;
         self.sync_ahead().await?;
-        self.unsynced += pieces.iter().map(Bytes::len).sum::<usize>();
-        let file = self.file.clone();
-        self.writing = Some(spawn_blocking(move || write_all(&file, &pieces)));
+        let bytes = pieces.iter().map(Bytes::len).sum::<usize>();
+        self.unsynced += bytes;
+        let (file, reserve) = (self.file.clone(), self.store.reserve.clone());
+        self.writing = Some(spawn_blocking(move || {
+            reserve.check_room(bytes as u64)?;
+            write_all(&file, &pieces)
+        }));
         Ok(())
     }
 

@@ -12,8 +12,11 @@ use ::redb::{Database, DatabaseError, StorageBackend, StorageError};
 use zot_metrics::DiskSpace;
 use zot_ports::{Error, Result};
 
-use super::{CACHE_BYTES, journal::JOURNAL_BYTES_MAX, reserve::DeletionReserve};
-use crate::blobs::{FileDurability, remove};
+use super::{CACHE_BYTES, journal::JOURNAL_BYTES_MAX};
+use crate::{
+    blobs::{FileDurability, remove},
+    reserve::DeletionReserve,
+};
 
 /// The unit in which the system counts the allocated blocks of a file.
 const BLOCK_BYTES: u64 = 512;

@@ -11,7 +11,6 @@ mod journal;
 mod keep;
 mod metrics;
 mod recovery;
-mod reserve;
 mod snapshot;
 mod transactions;
 mod writer;

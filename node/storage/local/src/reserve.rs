@@ -28,7 +28,7 @@ const PARTS_OF_FREE: u64 = 2;
 
 /// The file that takes up the space.
 #[derive(Debug)]
-pub(super) struct DeletionReserve {
+pub(crate) struct DeletionReserve {
     path: PathBuf,
     /// Whether the file has its size, so that nothing needs to be done.
     is_whole: AtomicBool,
@@ -36,7 +36,7 @@ pub(super) struct DeletionReserve {
 
 impl DeletionReserve {
     /// The reserve of the database at `path`.
-    pub(super) fn of(path: &Path) -> Self {
+    pub(crate) fn of(path: &Path) -> Self {
         let mut name = path.as_os_str().to_owned();
         name.push(".reserve");
         Self { path: name.into(), is_whole: AtomicBool::new(false) }
@@ -44,7 +44,7 @@ impl DeletionReserve {
 
     /// Makes the reserve, or takes back what was given up, as far as the disk has space. Returns
     /// `false` while a part is missing. A store that never had a reserve works without one.
-    pub(super) fn keep(&self) -> bool {
+    pub(crate) fn keep(&self) -> bool {
         if self.is_whole.load(Ordering::Relaxed) {
             return true;
         }
@@ -62,7 +62,7 @@ impl DeletionReserve {
         let failed = || Error::file("reserve space in", &self.path);
         let (held, disk) =
             (self.held().map_err(failed())?, DiskSpace::of(&self.path).map_err(failed())?);
-        let whole = RESERVE_BYTES.min(disk.size / PARTS_OF_DISK);
+        let whole = full_size(&disk);
         let bytes = whole.min(held.unwrap_or_default() + disk.free / PARTS_OF_FREE);
         match held {
             Some(held) if held >= bytes => return Ok(held >= whole),
@@ -87,7 +87,7 @@ impl DeletionReserve {
 
     /// Gives up as much as is missing for `needed` bytes of free space. Returns whether that was
     /// anything.
-    pub(super) fn lend(&self, needed: u64) -> bool {
+    pub(crate) fn lend(&self, needed: u64) -> bool {
         let lent = DiskSpace::of(&self.path).and_then(|disk| {
             match (needed.checked_sub(disk.free), self.held()?) {
                 (Some(missing @ 1..), Some(held @ 1..)) => {
@@ -106,6 +106,17 @@ impl DeletionReserve {
         })
     }
 
+    /// Fails like a full disk if writing `bytes` would take space that the reserve lacks. Otherwise
+    /// an upload could use up what deletions have freed, and its commit would still be refused.
+    pub(crate) fn check_room(&self, bytes: u64) -> io::Result<()> {
+        let Ok(Some(held @ ..RESERVE_BYTES)) = self.held() else { return Ok(()) };
+        let Ok(disk) = DiskSpace::of(&self.path) else { return Ok(()) };
+        if held + disk.free.saturating_sub(bytes) / PARTS_OF_FREE < full_size(&disk) {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+
     /// Returns the size of the reserve, if there is one.
     fn held(&self) -> io::Result<Option<u64>> {
         match std::fs::metadata(&self.path) {
@@ -118,6 +129,10 @@ impl DeletionReserve {
     fn open(&self) -> io::Result<File> {
         OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&self.path)
     }
+}
+
+fn full_size(disk: &DiskSpace) -> u64 {
+    RESERVE_BYTES.min(disk.size / PARTS_OF_DISK)
 }
 
 #[cfg(test)]
