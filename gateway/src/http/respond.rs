@@ -3,6 +3,7 @@
 use std::{
     any::Any,
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
 };
 
@@ -66,14 +67,17 @@ impl Gateway {
         let continued = body.continued();
         report.waits_for(body.waited());
         let (request, flow) = (cx.request.clone(), report.tenant.login_flow());
-        let answering = span.cover(self.route_request(
-            ClientConnection { peer: &peer, outlet, assign },
-            cx,
-            &head,
-            body,
-            &mut report,
-        ));
-        let answered = AssertUnwindSafe(flow.scope(answering)).catch_unwind().await;
+        // Pinned first: each wrapper would otherwise copy its many kilobytes.
+        let answered = {
+            let routed = pin!(self.route_request(
+                ClientConnection { peer: &peer, outlet, assign },
+                cx,
+                &head,
+                body,
+                &mut report,
+            ));
+            AssertUnwindSafe(flow.scope(span.cover(routed))).catch_unwind().await
+        };
         report.belongs_to(trace.clone(), span);
         let mut response = match answered {
             Ok(Ok(response)) => response,

@@ -17,6 +17,7 @@ use crate::{failure::UpstreamFailure, upstream::check_access};
 /// How long to wait for an upstream registry's list of referrers.
 const REFERRERS_TIMEOUT: Duration = Duration::from_secs(10);
 
+// The futures that reach an upstream are large. Boxed, they cost other pulls nothing.
 impl RegistryGate for PullThrough {
     fn admit(&self, cx: &CallContext, call: RegistryCall<'_>) -> Result<&dyn Registry> {
         if matches!(call.method, RegistryMethod::ListRepositories) {
@@ -45,7 +46,7 @@ impl RegistryGate for PullThrough {
     ) -> Result<BlobBody> {
         let body = match self.registry.read_blob(cx, repository, digest, range).await {
             Ok(body) => body,
-            Err(error) => self.coming(cx, repository, digest, range, error).await?,
+            Err(error) => Box::pin(self.coming(cx, repository, digest, range, error)).await?,
         };
         Ok(self.counted(cx, repository, body))
     }
@@ -64,7 +65,7 @@ impl RegistryGate for PullThrough {
                 return Ok(elsewhere);
             }
             Err(error) if request.may_fetch_missing() => {
-                self.coming(cx, repository, digest, request.range, error).await?
+                Box::pin(self.coming(cx, repository, digest, request.range, error)).await?
             }
             // The nodes that send the segments count them.
             other => return other,
@@ -81,7 +82,7 @@ impl RegistryGate for PullThrough {
         if !self.has_upstreams() {
             return self.registry.stat_manifest(cx, repository, reference).await;
         }
-        let manifest = self.manifest(cx, repository, reference, false).await?;
+        let manifest = Box::pin(self.manifest(cx, repository, reference, false)).await?;
         self.count_served(cx, repository, 0);
         Ok(manifest.info)
     }
@@ -95,7 +96,7 @@ impl RegistryGate for PullThrough {
         if !self.has_upstreams() {
             return self.registry.get_manifest(cx, repository, reference).await;
         }
-        let manifest = self.manifest(cx, repository, reference, true).await?;
+        let manifest = Box::pin(self.manifest(cx, repository, reference, true)).await?;
         self.count_served(cx, repository, manifest.info.size);
         Ok(manifest)
     }
