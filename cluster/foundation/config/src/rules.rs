@@ -8,6 +8,7 @@ use crate::http::auth::{SessionDriver, SessionPlace};
 use crate::http::pull_rules::PullRules;
 use crate::http::{AccessControl, AuthConfig, HttpConfig, HttpTls};
 use crate::key_path::KeyPath;
+use crate::projects::is_project_name;
 use crate::report::ConfigReport;
 use crate::setting::size::{ByteSize, SpaceShare};
 use crate::storage::driver_section::choices;
@@ -37,6 +38,7 @@ pub(crate) fn check(config: &Config, report: &ConfigReport) {
     let Config { storage, http, extensions, cluster, .. } = config;
     check_local_parts(storage, cluster.as_ref(), report);
     check_pull_rules(config, report);
+    check_weighted_projects(config, report);
     check_extensions(extensions, storage, http, report);
     if config.projects.enable && http.access_control.is_none() {
         let message = "needs `http.accessControl`, with an `adminPolicy` that names the administrators: without it, everybody may do everything";
@@ -47,6 +49,7 @@ pub(crate) fn check(config: &Config, report: &ConfigReport) {
         check_cluster_directory(cluster, storage, report);
         check_cluster_storage(cluster, storage, report);
         check_manifest_size(http, report);
+        http.limits.check_in_cluster(&KeyPath::of("http.limits"), report);
     }
 }
 
@@ -74,6 +77,18 @@ fn check_local_parts(
         } else if !store.shares_uploads(cluster) {
             let message = "is not set: uploads in progress are kept in a temporary directory, and are lost when this process restarts";
             report.warning(&path, message);
+        }
+    }
+}
+
+/// Warns of weights that no robot account can get.
+fn check_weighted_projects(config: &Config, report: &ConfigReport) {
+    for name in config.http.weights.projects.keys() {
+        let path = KeyPath::of("http.weights.projects").entry(name);
+        if !is_project_name(name) {
+            report.warning(&path, "has no effect, because no project can have this name: write one name in lower case and without wildcards, such as `team-a`");
+        } else if !config.projects.enable {
+            report.warning(&path, "has no effect, because it applies to a project's robot accounts: set `projects.enable`, or use `http.weights.users`");
         }
     }
 }

@@ -8,6 +8,14 @@ use crate::setting::section::section;
 
 /// The largest result page that the processes of a cluster request from each other.
 const PAGE_ENTRIES_MAX: usize = 10_000;
+/// The buffers of a download or upload take about 2 MiB.
+const TRANSFERS_PER_GIB: usize = 512;
+/// A higher limit on downloads or uploads no longer protects the memory of most machines.
+const PLAUSIBLE_TRANSFERS_MAX: usize = 16 * TRANSFERS_PER_GIB;
+/// A gateway's lanes and gRPC streams for bodies, to each node.
+const NODE_STREAMS_MAX: usize = 2500;
+/// How long containerd waits for the headers of a response.
+const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(30);
 
 section! {
     /// Limits on connections, sizes and durations.
@@ -56,6 +64,37 @@ impl HttpLimits {
                 &path.key("pageEntriesMax"),
                 format!("must be at most {PAGE_ENTRIES_MAX}, is {}", self.page_entries_max),
             );
+        }
+        for (key, count) in [("downloadsMax", self.downloads_max), ("uploadsMax", self.uploads_max)]
+        {
+            if count > PLAUSIBLE_TRANSFERS_MAX {
+                let message = format!(
+                    "lets slow clients occupy about {} GiB of memory: set it to {PLAUSIBLE_TRANSFERS_MAX} or less; further transfers wait for their turn",
+                    count / TRANSFERS_PER_GIB
+                );
+                report.warning(&path.key(key), message);
+            }
+        }
+        for (key, wait) in
+            [("outageWait", self.outage_wait), ("upstreamOutageWait", self.upstream_outage_wait)]
+        {
+            if wait >= CONTAINERD_TIMEOUT {
+                let message = format!(
+                    "containerd gives up after {CONTAINERD_TIMEOUT:?}, and then reports a timeout instead of the outage: set a shorter time, such as `20s`"
+                );
+                report.warning(&path.key(key), message);
+            }
+        }
+    }
+
+    /// Warns if transfers can use up a gateway's streams to a node.
+    pub(crate) fn check_in_cluster(&self, path: &KeyPath, report: &ConfigReport) {
+        let streams = self.downloads_max.saturating_mul(2).saturating_add(self.uploads_max);
+        if streams >= NODE_STREAMS_MAX {
+            let message = format!(
+                "twice `downloadsMax` plus `uploadsMax` is {streams}, so slow clients can block all transfers to a node: keep it below {NODE_STREAMS_MAX}, and add gateways instead"
+            );
+            report.warning(path, message);
         }
     }
 }

@@ -10,6 +10,7 @@ mod environment;
 mod examples;
 mod hostile;
 mod immutable_tags;
+mod overload;
 mod passwords;
 mod pull_rules;
 mod reading;

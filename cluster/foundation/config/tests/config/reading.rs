@@ -155,14 +155,6 @@ fn a_value_that_cannot_be_read_is_reported_once() {
 }
 
 #[test]
-fn weights_are_from_one_to_a_hundred() {
-    let said =
-        problems(&http(r#"{"weights": {"projects": {"a": 0}, "users": {"b": 100, "c": 101}}}"#));
-    assert_eq!(said.len(), 2, "{said:?}");
-    assert!(said.iter().all(|it| it.starts_with("http.weights.") && it.ends_with("from 1 to 100")));
-}
-
-#[test]
 fn bad_elements_are_named_by_their_place() {
     let said = problems(&http(
         r#"{"ratelimit": {"methods": [{"method": "GET", "rate": 1}, {"method": "PUT", "rate": "x"}]}}"#,
