@@ -19,6 +19,7 @@ use std::{sync::Arc, time::SystemTime};
 use http::Method as HttpMethod;
 use zot_config::Secret;
 use zot_contract::CallSubject;
+use zot_runtime::fairness::{FlowKey, RequestFlow};
 
 use crate::{
     identity::{CredentialKind, Identity},
@@ -133,9 +134,11 @@ impl Authenticators {
         if let Some(robots) = self.robots.as_ref().filter(|_| self.is_for_robot(user, password)) {
             return robots.check(user, password).await;
         }
+        // A crawler, or a stale password in a loop, must not lock out the users at its address.
+        let flow = RequestFlow { member: FlowKey::of_identity(user), ..RequestFlow::current() };
         let mut verdicts = NegativeVerdicts::default();
         for source in &self.passwords {
-            if let Some(identity) = verdicts.take(source.check(user, password).await) {
+            if let Some(identity) = verdicts.take(flow.scope(source.check(user, password)).await) {
                 return Ok(identity);
             }
         }

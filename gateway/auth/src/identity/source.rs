@@ -6,6 +6,7 @@ use serde_json::Value;
 use zot_config::Secret;
 use zot_contract::BoxError;
 use zot_macros::boxed;
+use zot_runtime::fairness::QueueFull;
 
 use super::{CredentialKind, CredentialRights, StaleGroups};
 
@@ -42,6 +43,13 @@ pub enum CredentialVerdict {
         /// The reason why it does not respond.
         source: BoxError,
     },
+}
+
+/// A full queue is no fault of the source, so the message does not name it.
+impl From<QueueFull> for CredentialVerdict {
+    fn from(full: QueueFull) -> Self {
+        Self::Unavailable { what: "login capacity", source: full.into() }
+    }
 }
 
 /// The user behind right credentials.

@@ -216,9 +216,7 @@ impl PasswordSource for HtpasswdFile {
                 CredentialKind::Htpasswd,
             )),
             Ok(_) => CredentialVerdict::Wrong,
-            Err(error) => {
-                CredentialVerdict::Unavailable { what: "the htpasswd file", source: error.into() }
-            }
+            Err(error) => error.into(),
         }
     }
 

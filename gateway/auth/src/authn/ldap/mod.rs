@@ -156,7 +156,7 @@ impl LdapUsers {
     async fn login(&self, user: &str, password: &Secret) -> CredentialVerdict {
         let _turn = match self.turns.acquire().await {
             Ok(turn) => turn,
-            Err(busy) => return CredentialVerdict::Unavailable { what: WHAT, source: busy.into() },
+            Err(busy) => return busy.into(),
         };
         match self.directory.load_full().login(user, password).await {
             Ok(Some(found)) => {

@@ -9,7 +9,7 @@ use sha2::Sha256;
 use zot_config::Secret;
 use zot_macros::boxed;
 use zot_runtime::{
-    fairness::{FlowKey, RequestFlow},
+    fairness::{FlowClass, RequestFlow},
     tasks::{BackgroundTasks, DeduplicatedTasks},
 };
 use zot_timing::ExpiringCache;
@@ -19,6 +19,8 @@ use crate::identity::{AuthenticatedUser, CredentialVerdict, PasswordSource};
 /// The maximum number of cached credentials. Each takes some hundred bytes, and more with many
 /// groups.
 const ENTRIES_MAX: usize = 10_000;
+/// For how long after their entry has expired credentials are checked before others.
+const PREFERRED_FOR: Duration = Duration::from_secs(60 * 60);
 
 /// The key of cached credentials: a hash from which nothing can be guessed.
 type Key = [u8; 32];
@@ -49,6 +51,8 @@ struct PasswordCacheState {
     /// The cached credentials, as of `version` of the source.
     entries: ExpiringCache<Key, AuthenticatedUser>,
     version: u64,
+    /// The credentials that passed their last check. This decides only the order of checks.
+    preferred: ExpiringCache<Key, ()>,
 }
 
 /// A verdict that can be cloned.
@@ -62,7 +66,11 @@ enum SharedVerdict {
 impl PasswordCache {
     /// Caches the positive verdicts of `source` for `life`. Checks run among `tasks`.
     pub fn new(source: Box<dyn PasswordSource>, life: Duration, tasks: BackgroundTasks) -> Self {
-        let state = PasswordCacheState { entries: ExpiringCache::new(ENTRIES_MAX), version: 0 };
+        let state = PasswordCacheState {
+            entries: ExpiringCache::new(ENTRIES_MAX),
+            version: 0,
+            preferred: ExpiringCache::new(ENTRIES_MAX),
+        };
         let verified = VerifiedPasswords { source, life, state: Mutex::new(state) };
         let checks = DeduplicatedTasks::new("check-password", tasks);
         Self { verified: Arc::new(verified), key: rand::random(), checks }
@@ -87,6 +95,15 @@ impl VerifiedPasswords {
         state.entries.get(key).cloned()
     }
 
+    /// Lets a client that has logged in overtake guesses from its address, however many names they
+    /// claim. That needs the password: a preference for known names would reveal them.
+    fn flow_of_check(&self, key: &Key) -> RequestFlow {
+        match self.state.lock().preferred.get(key) {
+            Some(()) => RequestFlow::current().with_class(FlowClass::Exempt),
+            None => RequestFlow::current(),
+        }
+    }
+
     /// Asks the source, for all requests that wait for this check.
     async fn check_at_source(
         &self,
@@ -99,12 +116,19 @@ impl VerifiedPasswords {
             CredentialVerdict::Proved(proof) => {
                 let mut state = self.state.lock();
                 state.sync_version(version);
+                state.preferred.insert(key, (), self.life + PREFERRED_FOR);
                 if state.version == version {
                     state.entries.insert(key, proof.clone(), self.life);
                 }
                 SharedVerdict::Proved(proof)
             }
-            CredentialVerdict::Wrong => SharedVerdict::Wrong,
+            CredentialVerdict::Wrong => {
+                let preferred = &mut self.state.lock().preferred;
+                if preferred.get(&key).is_some() {
+                    preferred.insert(key, (), Duration::ZERO);
+                }
+                SharedVerdict::Wrong
+            }
             CredentialVerdict::Unavailable { what, source } => {
                 SharedVerdict::Unavailable { what, source: source.into() }
             }
@@ -133,8 +157,7 @@ impl PasswordSource for PasswordCache {
         if let Some(proof) = self.verified.cached(version, &key) {
             return CredentialVerdict::Proved(proof);
         }
-        // A stale password in a loop must not lock out the other users at its address.
-        let flow = RequestFlow { member: FlowKey::of_identity(user), ..RequestFlow::current() };
+        let flow = self.verified.flow_of_check(&key);
         let (verified, user, password) =
             (Arc::clone(&self.verified), user.to_owned(), password.clone());
         let check = async move { verified.check_at_source(version, key, &user, &password).await };

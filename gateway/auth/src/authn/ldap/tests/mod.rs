@@ -6,6 +6,7 @@ use std::{fs, path::PathBuf};
 
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
+use zot_runtime::fairness::RequestFlow;
 use zot_services::{
     ldap::{ADMINS, DEVELOPERS, Ldap as Server, ODD_NAME, PEOPLE, SERVICE, SERVICE_PASSWORD},
     wait,
@@ -259,6 +260,21 @@ async fn a_service_that_is_not_let_in_is_no_wrong_password() {
     assert!(reason.contains("bind for the user search") && !reason.contains("canary"), "{reason}");
     let nobody = Settings { bind_dn: None, bind_password: None, ..plain(&server) };
     assert!(unavailable(&open(&nobody), "alice", "pw-alice").await.contains("search for a user"));
+}
+
+#[tokio::test]
+#[ignore = "needs OpenLDAP"]
+async fn addresses_take_turns_at_the_directory() {
+    let server = Server::start().await;
+    let (ldap, served) = (open(&plain(&server)), parking_lot::Mutex::new(Vec::new()));
+    let mut running = ldap.turns.try_acquire_for(RequestFlow::SHARED, LOGINS_MAX).unwrap();
+    let logins = [1, 1, 1, 2].map(async |host| {
+        let flow = RequestFlow::of_address([192, 0, 2, host].into());
+        flow.scope(login(&ldap, "bob", "pw-bob")).await.unwrap();
+        served.lock().push(host);
+    });
+    futures::join!(futures::future::join_all(logins), async { drop(running.split(1)) });
+    assert_eq!(*served.lock(), [1, 2, 1, 1]);
 }
 
 #[tokio::test]
