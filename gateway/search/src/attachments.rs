@@ -2,12 +2,13 @@
 
 use futures::TryStreamExt as _;
 use serde_json::Value;
-use zot_contract::{BlobBody, RegistryError, Result};
+use zot_contract::{BlobBody, Result};
 use zot_macros::boxed;
 use zot_oci::{Digest, RepositoryName};
 
 use crate::{
     ArtifactFile, ImageSearch, ManifestDetails, RegistryCallScope, manifest_facts::cut_to,
+    workers::take_turn,
 };
 
 /// The largest file whose content is read, in bytes.
@@ -132,7 +133,7 @@ impl ImageSearch {
         if body.size > LARGE_FILE_BYTES {
             // An open blob may hold a connection to the store, which must not wait here.
             drop(body);
-            _turn = Some(self.previewing.acquire().await.map_err(RegistryError::internal)?);
+            _turn = Some(take_turn(&self.previewing).await?);
             body = self.open_file(repository, &file.digest).await?;
         }
         let gathered = body.in_memory().try_fold(Vec::new(), |mut bytes, piece| async move {

@@ -1,14 +1,26 @@
 //! Runs CPU-heavy work off the threads that serve requests, and on at most half of the cores.
 
-use std::thread::available_parallelism;
+use std::{thread::available_parallelism, time::Duration};
 
 use zot_contract::RegistryError;
 use zot_runtime::{
-    fairness::{FairLimits, FairSemaphore, RequestFlow},
+    fairness::{FairLimits, FairPermit, FairSemaphore, RequestFlow},
     tasks::spawn_blocking,
 };
 
 use crate::SearchUnavailable;
+
+/// When to try again if a queue is full.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// Waits for a permit. A full queue is overload, and no internal error.
+pub(crate) async fn take_turn(turns: &FairSemaphore) -> zot_contract::Result<FairPermit> {
+    turns.acquire().await.map_err(|full| RegistryError::Unavailable {
+        what: "capacity",
+        retry_after: RETRY_AFTER,
+        source: full.into(),
+    })
+}
 
 /// Limits the jobs that run at a time. The others wait, so that cores are left for pulls and pushes.
 #[derive(Debug)]
@@ -25,13 +37,7 @@ impl SearchWorkers {
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let (flow, turn) = (RequestFlow::current(), self.0.acquire().await.ok()?);
-        let done = spawn_blocking(move || {
-            // The job goes on if its client disconnects, and counts until it ends.
-            let _turn = turn;
-            flow.sync_scope(job)
-        });
-        done.await.ok()
+        self.try_run(job).await.ok()
     }
 
     /// Like [`Self::run`], for callers that fail as the registry does.
@@ -39,7 +45,13 @@ impl SearchWorkers {
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> zot_contract::Result<T> {
-        self.run(job).await.ok_or_else(|| RegistryError::internal(SearchUnavailable::Interrupted))
+        let (flow, turn) = (RequestFlow::current(), take_turn(&self.0).await?);
+        let done = spawn_blocking(move || {
+            // The job goes on if its client disconnects, and counts until it ends.
+            let _turn = turn;
+            flow.sync_scope(job)
+        });
+        done.await.map_err(|_| RegistryError::internal(SearchUnavailable::Interrupted))
     }
 }
 
@@ -59,5 +71,21 @@ mod tests {
         }
         assert_eq!(workers.0.used(), 1);
         drop(go);
+    }
+
+    #[tokio::test]
+    async fn tenants_take_turns_and_a_full_queue_rejects_the_largest() {
+        let workers = SearchWorkers(FairSemaphore::new("search", FairLimits::new(1).queuing(4)));
+        let running = workers.0.acquire().await.unwrap();
+        let [noisy, quiet] = [1, 2].map(|host| RequestFlow::of_address([192, 0, 2, host].into()));
+        let (sender, served) = std::sync::mpsc::channel();
+        let jobs = [noisy, noisy, noisy, noisy, quiet].map(|flow| {
+            let sender = sender.clone();
+            flow.scope(workers.try_run(move || sender.send(RequestFlow::current())))
+        });
+        let (results, ()) =
+            futures::join!(futures::future::join_all(jobs), async { drop(running) });
+        assert_eq!(Vec::from_iter(served.try_iter()), [noisy, quiet, noisy, noisy]);
+        assert!(matches!(results[3], Err(RegistryError::Unavailable { what: "capacity", .. })));
     }
 }

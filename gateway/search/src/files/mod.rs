@@ -23,7 +23,7 @@ use self::{
     layer::{InvalidLayer, LayerEntry},
     tree::ImageFileTree,
 };
-use crate::{ImageSearch, Layer, ManifestDetails};
+use crate::{ImageSearch, Layer, ManifestDetails, workers::take_turn};
 
 /// The maximum number of bytes of layers that are read for one comparison, as they are stored.
 const LAYERS_BYTES_MAX: u64 = 1 << 30;
@@ -97,7 +97,7 @@ impl ImageSearch {
         after: &ManifestDetails,
     ) -> Result<FileChanges, FileComparisonError> {
         let comparing = async {
-            let _turn = self.comparing.acquire().await;
+            let _turn = take_turn(&self.comparing).await?;
             self.compare(repository, before, after).await
         };
         timeout(TIME_MAX, comparing).await.unwrap_or(Err(FileComparisonError::Slow))

@@ -16,6 +16,7 @@ use crate::{
     ImageSearch,
     index::{IndexedRepository, SearchIndex},
     manifest_facts::ManifestFacts,
+    workers::take_turn,
 };
 
 /// The maximum number of repositories that are asked for one digest: those that changed last.
@@ -30,7 +31,7 @@ const AT_A_TIME: usize = 16;
 pub struct UntaggedImages(Vec<(RepositoryName, IndexedRepository)>);
 
 /// The repositories to ask for a digest.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct UntaggedCandidates {
     names: Vec<RepositoryName>,
     /// Whether the index has an image with this digest.
@@ -72,13 +73,15 @@ impl ImageSearch {
             return Ok(UntaggedImages::default());
         }
         let search = Arc::clone(self);
-        let asked =
-            self.workers.run(move || search.index.read().unasked(&*reader, &wanted, &digest)).await;
-        let UntaggedCandidates { names, is_known } = asked.unwrap_or_default();
+        let asked = self
+            .workers
+            .try_run(move || search.index.read().unasked(&*reader, &wanted, &digest))
+            .await;
+        let UntaggedCandidates { names, is_known } = asked?;
         if names.is_empty() {
             return Ok(UntaggedImages::default());
         }
-        let _turn = self.asking.acquire().await.map_err(RegistryError::internal)?;
+        let _turn = take_turn(&self.asking).await?;
         let mut responses = stream::iter(names)
             .map(|name| self.find_in_repository(name, digest))
             .buffer_unordered(AT_A_TIME);
