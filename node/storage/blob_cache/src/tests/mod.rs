@@ -13,6 +13,7 @@ use zot_ports::{
     blobs::{BlobStore, MemoryBlobs, PIECE_BYTES, Pieces, in_memory},
     testing::blob_store_suite,
 };
+use zot_runtime::fairness::RequestFlow;
 
 use super::*;
 use fixture::{Fixture, MIB, Remote, collect, content, until};
@@ -58,6 +59,25 @@ async fn readers_at_the_same_time_share_one_read_and_get_pieces_while_it_goes_on
         assert_eq!(rest.unwrap(), content(1, size).slice(PIECE_BYTES..));
     }
     assert_eq!(fixture.remote.reads(), 1);
+}
+
+#[tokio::test]
+async fn a_quiet_tenants_fetch_overtakes_a_backlog() {
+    let fixture = Fixture::new(Remote::new(0), 64 * MIB).await;
+    let fetches = &fixture.blobs.cache.fetches;
+    let [noisy, quiet] = [1, 2].map(|host| RequestFlow::of_address([192, 0, 2, host].into()));
+    let mut running: Vec<_> = std::iter::from_fn(|| fetches.try_acquire_for(noisy, 1)).collect();
+    let read = async |flow: RequestFlow, earlier: usize| {
+        let at = fixture.put(earlier as u64, 100).await;
+        until(|| fetches.waiting() == earlier).await;
+        assert_eq!(flow.scope(fixture.read(&at, 100)).await.unwrap(), content(earlier as u64, 100));
+    };
+    tokio::join!(read(noisy, 0), read(noisy, 1), read(noisy, 2), read(quiet, 3), async {
+        until(|| fetches.waiting() == 4).await;
+        running.drain(..2);
+        assert_eq!((fetches.held_by(quiet.tenant), fetches.waiting()), (1, 2));
+        fixture.remote.pieces.add_permits(4);
+    });
 }
 
 #[tokio::test]

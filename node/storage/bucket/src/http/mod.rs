@@ -152,3 +152,6 @@ impl ServiceHttpClient {
         Ok(response.map(|body| ReceivedBody::new(body, stall)))
     }
 }
+
+#[cfg(test)]
+mod tests;
