@@ -128,7 +128,10 @@ const ARROWS: &[(&str, &str)] = &[
          zot-timing",
     ),
     ("zot-aws", "zot-http-client"),
-    ("zot-redis-stores", "zot-config zot-contract zot-macros zot-ports zot-redis"),
+    (
+        "zot-redis-stores",
+        "zot-config zot-contract zot-macros zot-ports zot-redis zot-runtime zot-traces",
+    ),
     (
         "zot-events",
         "zot-config zot-contract zot-http-client zot-macros zot-metrics zot-runtime zot-timing",

@@ -6,6 +6,7 @@ mod driver;
 mod failure;
 mod loss_detector;
 mod metadata;
+mod script_queue;
 mod scripts;
 mod sessions;
 mod settings;

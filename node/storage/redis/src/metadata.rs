@@ -1,6 +1,6 @@
 //! Metadata rows in Redis. `scripts.rs` says how they are kept.
 
-use std::{iter, ops::Bound, time::Duration};
+use std::{iter, ops::Bound, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,6 +20,7 @@ use zot_redis::{LuaScript, RedisConnection, RedisKeyGroup};
 use crate::{
     failure::{RETRY_AFTER, failed},
     loss_detector::RedisLossDetector,
+    script_queue::ScriptQueue,
     scripts::{CHANGE, FIND, LIST, PEEK, READ},
     settings,
 };
@@ -52,6 +53,7 @@ pub struct RedisMetadata {
     /// The time since when Redis is away, if it is.
     away_since: Mutex<Option<Instant>>,
     losses: RedisLossDetector,
+    queue: ScriptQueue,
 }
 
 impl RedisMetadata {
@@ -69,7 +71,14 @@ impl RedisMetadata {
             RedisLossDetector::begin(&connection, &connection.key(RedisKeyGroup::Rows, &store))
                 .await
                 .map_err(failed)?;
-        let metadata = Self { connection, store, id, away_since: Mutex::default(), losses };
+        let metadata = Self {
+            connection,
+            store,
+            id,
+            away_since: Mutex::default(),
+            losses,
+            queue: ScriptQueue::new(),
+        };
         let found = metadata.run("open metadata", &FIND, &ROWS, Vec::new()).await?;
         let id = found.into_iter().flatten().next().unwrap_or_default();
         Ok(Self { id, ..metadata })
@@ -89,8 +98,14 @@ impl RedisMetadata {
             RedisLossDetector::begin(&connection, &connection.key(RedisKeyGroup::Rows, &store))
                 .await
                 .map_err(failed)?;
-        let metadata =
-            Self { connection, store, id: Bytes::new(), away_since: Mutex::default(), losses };
+        let metadata = Self {
+            connection,
+            store,
+            id: Bytes::new(),
+            away_since: Mutex::default(),
+            losses,
+            queue: ScriptQueue::new(),
+        };
         let found = metadata.run("look for metadata", &PEEK, &ROWS, Vec::new()).await?;
         Ok(found.into_iter().flatten().next().map(|id| Self { id, ..metadata }))
     }
@@ -135,15 +150,20 @@ impl RedisMetadata {
     async fn run(
         &self,
         act: &'static str,
-        script: &LuaScript,
+        script: &'static LuaScript,
         rooms: &[RedisKeyGroup<'_>],
         arguments: Vec<Bytes>,
     ) -> Result<Vec<Option<Bytes>>> {
-        let keys: Vec<_> =
+        let keys: Arc<[_]> =
             rooms.iter().map(|room| self.connection.key(*room, &self.store)).collect();
-        let arguments: Vec<Bytes> = iter::once(self.id.clone()).chain(arguments).collect();
+        let arguments: Arc<[Bytes]> = iter::once(self.id.clone()).chain(arguments).collect();
         loop {
-            let mut response = self.connection.run(act, script, &keys, &arguments).await;
+            let call = {
+                let (connection, keys, arguments) =
+                    (self.connection.clone(), Arc::clone(&keys), Arc::clone(&arguments));
+                async move { connection.run(act, script, &keys, &arguments).await }
+            };
+            let mut response = self.queue.run(call).await?;
             if let (Ok(_), Some(rows)) = (&response, keys.first())
                 && let Err(error) = self.losses.check_server(&self.connection, rows).await
             {

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{FutureExt as _, future::join_all};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy},
     net::{TcpListener, TcpStream},
@@ -23,6 +24,7 @@ use zot_ports::{
 };
 use zot_redis::RedisConnection;
 use zot_redis_stores::RedisMetadata;
+use zot_runtime::fairness::RequestFlow;
 use zot_services::{Redis, RedisCluster, port};
 use zot_storage::Engine;
 
@@ -54,6 +56,27 @@ async fn put(store: &RedisMetadata, key: RowKey, expect: RowCondition) -> Result
 
 async fn tags(store: &RedisMetadata) -> Vec<RowKey> {
     store.keys(&RowRange::Tags("app".parse().unwrap(), None), 1000).await.unwrap()
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn another_tenant_and_a_lease_overtake_a_backlog_of_lists() {
+    let server = Redis::start().await;
+    let store = open(&server.url()).await;
+    // The first use of a script takes a second command.
+    put(&store, tag("first"), RowCondition::Absent).await.unwrap();
+    tags(&store).await;
+    let [noisy, quiet] = [1, 2].map(|host| RequestFlow::of_address([192, 0, 2, host].into()));
+    let mut lists: Vec<_> = (0..1000).map(|_| Box::pin(noisy.scope(tags(&store)))).collect();
+    assert!(lists.iter_mut().all(|list| list.now_or_never().is_none()));
+    // Nothing polls the lists meanwhile, and they hold up no other call.
+    tokio::try_join!(
+        quiet.scope(put(&store, tag("quiet"), RowCondition::Absent)),
+        RequestFlow::EXEMPT.scope(put(&store, tag("lease"), RowCondition::Absent)),
+    )
+    .unwrap();
+    let overtaken = join_all(lists).await.iter().filter(|tags| tags.len() == 3).count();
+    assert!(overtaken > 500, "{overtaken}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
