@@ -1,6 +1,7 @@
 //! The port for image layouts, which other tools and a rebuild read. The projector writes them
 //! shortly after the rows.
 
+mod gated;
 mod memory;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod suite;
@@ -17,6 +18,7 @@ use zot_oci::{Digest, RepositoryName};
 
 pub use crate::addresses::{FOUND_INDEX_FILE, INDEX_FILE, OCI_LAYOUT_FILE};
 use crate::{BlobAddress, BlobKey, Result};
+pub use gated::{LayoutGate, LayoutWrite, gated_layouts};
 pub use memory::MemoryLayouts;
 
 /// The whole content of an `oci-layout` file (image-spec, "oci-layout file").

@@ -9,7 +9,6 @@ use std::{
     time::SystemTime,
 };
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use zot_contract::{
@@ -23,8 +22,7 @@ use zot_macros::boxed;
 use zot_maintenance::GarbageCollector;
 use zot_oci::{Digest, RepositoryName};
 use zot_ports::{
-    BlobKey,
-    layouts::{LayoutBlob, LayoutChange, LayoutStore, MemoryLayouts},
+    layouts::{LayoutChange, LayoutGate, LayoutStore, LayoutWrite, MemoryLayouts, gated_layouts},
     metadata::{MemoryMetadata, MetadataStore},
 };
 use zot_storage::{
@@ -258,20 +256,26 @@ enum Event {
     Full,
 }
 
-/// Layouts with an event just before the first call of a kind.
+/// An event that has not happened yet, and the call that causes it.
 #[derive(Debug)]
-struct EventfulLayouts {
-    layouts: Arc<MemoryLayouts>,
-    event: Mutex<Option<(Call, Event)>>,
+struct PendingEvent(Mutex<Option<(Call, Event)>>);
+
+/// Returns layouts with an event just before the first call of a kind.
+fn with_event(layouts: &Arc<MemoryLayouts>, call: Call, event: Event) -> Arc<dyn LayoutStore> {
+    gated_layouts(layouts.clone(), PendingEvent(Mutex::new(Some((call, event)))))
 }
 
-impl EventfulLayouts {
-    fn new(layouts: &Arc<MemoryLayouts>, call: Call, event: Event) -> Arc<Self> {
-        Arc::new(Self { layouts: layouts.clone(), event: Mutex::new(Some((call, event))) })
-    }
-
-    async fn before(&self, call: Call) -> Result<()> {
-        let event = self.event.lock().take_if(|(at, _)| *at == call);
+#[boxed]
+impl LayoutGate for PendingEvent {
+    async fn admit(&self, write: LayoutWrite<'_>) -> Result<()> {
+        let hides = |change: &LayoutChange| matches!(change, LayoutChange::Remove(_));
+        let call = match write {
+            LayoutWrite::Blobs(changes) if changes.iter().any(hides) => Call::Hide,
+            LayoutWrite::Blobs(_) => Call::Show,
+            LayoutWrite::Index => Call::WriteIndex,
+            LayoutWrite::Marker | LayoutWrite::Removal => return Ok(()),
+        };
+        let event = self.0.lock().take_if(|(at, _)| *at == call);
         let (engine, project) = match event {
             None => return Ok(()),
             Some((_, Event::Fail)) => return Err(Error::damaged("a layout", "a test")),
@@ -295,61 +299,6 @@ impl EventfulLayouts {
     }
 }
 
-#[boxed]
-impl LayoutStore for EventfulLayouts {
-    async fn apply(&self, repository: &RepositoryName, changes: Vec<LayoutChange>) -> Result<()> {
-        let hides = changes.iter().any(|change| matches!(change, LayoutChange::Remove(_)));
-        self.before(if hides { Call::Hide } else { Call::Show }).await?;
-        self.layouts.apply(repository, changes).await
-    }
-
-    async fn write_index(&self, repository: &RepositoryName, index: Bytes) -> Result<()> {
-        self.before(Call::WriteIndex).await?;
-        self.layouts.write_index(repository, index).await
-    }
-
-    async fn remove(&self, repository: &RepositoryName) -> Result<()> {
-        self.layouts.remove(repository).await
-    }
-
-    async fn sync(&self) -> Result<()> {
-        self.layouts.sync().await
-    }
-
-    async fn repositories(&self) -> Result<Vec<RepositoryName>> {
-        self.layouts.repositories().await
-    }
-
-    async fn index(&self, repository: &RepositoryName) -> Result<Option<Bytes>> {
-        self.layouts.index(repository).await
-    }
-
-    async fn keep_index(&self, repository: &RepositoryName) -> Result<String> {
-        self.layouts.keep_index(repository).await
-    }
-
-    async fn contents(&self, repository: &RepositoryName) -> Result<Vec<LayoutBlob>> {
-        self.layouts.contents(repository).await
-    }
-
-    async fn is_intact(&self, repository: &RepositoryName, digest: &Digest) -> Result<bool> {
-        self.layouts.is_intact(repository, digest).await
-    }
-
-    async fn read(&self, repository: &RepositoryName, digest: &Digest) -> Result<Option<Bytes>> {
-        self.layouts.read(repository, digest).await
-    }
-
-    async fn keep(
-        &self,
-        repository: &RepositoryName,
-        digest: &Digest,
-        key: &BlobKey,
-    ) -> Result<String> {
-        self.layouts.keep(repository, digest, key).await
-    }
-}
-
 #[tokio::test]
 async fn a_slow_projector_does_not_have_the_last_word() {
     for call in [Call::WriteIndex, Call::Show, Call::Hide] {
@@ -361,11 +310,8 @@ async fn a_slow_projector_does_not_have_the_last_word() {
         client(&fast, "a").push_image(1, &["v1"]).await;
         fast.layouts.project().await.unwrap();
         client(&fast, "a").delete(deleted.digest).await.unwrap();
-        let (slow, _) = open(
-            &stores,
-            EventfulLayouts::new(&layouts, call, Event::PushAndProject(fast.clone())),
-        )
-        .await;
+        let (slow, _) =
+            open(&stores, with_event(&layouts, call, Event::PushAndProject(fast.clone()))).await;
         slow.layouts.project().await.unwrap();
         slow.layouts.project().await.unwrap();
         let index = shown(layouts.as_ref(), "a").await;
@@ -386,7 +332,7 @@ async fn a_slow_projector_does_not_undo_a_deletion() {
     fast.layouts.project().await.unwrap();
     client(&fast, "a").push_image(3, &["v4"]).await;
     let deletion = Event::DeleteAndProject(fast.clone(), "v2", second.digest);
-    let (slow, _) = open(&stores, EventfulLayouts::new(&layouts, Call::WriteIndex, deletion)).await;
+    let (slow, _) = open(&stores, with_event(&layouts, Call::WriteIndex, deletion)).await;
     slow.layouts.project().await.unwrap();
     for engine in [slow, fast, open(&stores, layouts.clone()).await.0] {
         client(&engine, "a").push_image(4, &["v5"]).await;
@@ -416,7 +362,7 @@ async fn an_index_lists_nothing_that_is_not_there_yet() {
         let layouts = Arc::<MemoryLayouts>::default();
         let (other, _) = open(&stores, layouts.clone()).await;
         let (engine, _) =
-            open(&stores, EventfulLayouts::new(&layouts, call, Event::Push(other.clone()))).await;
+            open(&stores, with_event(&layouts, call, Event::Push(other.clone()))).await;
         client(&engine, "a").push_image(1, &["v1"]).await;
         engine.layouts.project().await.unwrap();
         check_listed(layouts.as_ref()).await;
@@ -433,8 +379,7 @@ async fn what_was_deleted_goes_after_the_index_that_lists_it() {
     let deleted = client(&engine, "a").push_image(1, &["v1"]).await;
     engine.layouts.project().await.unwrap();
     client(&engine, "a").delete(deleted.digest).await.unwrap();
-    let (full, _) =
-        open(&stores, EventfulLayouts::new(&layouts, Call::WriteIndex, Event::Fail)).await;
+    let (full, _) = open(&stores, with_event(&layouts, Call::WriteIndex, Event::Fail)).await;
     assert!(full.layouts.project().await.is_err());
     check_listed(layouts.as_ref()).await;
     full.layouts.project().await.unwrap();
@@ -451,7 +396,7 @@ async fn a_full_disk_gets_back_the_space_of_deleted_content() {
         engine.layouts.project().await.unwrap();
         client(&engine, "a").delete(deleted.digest).await.unwrap();
         client(&engine, "a").push_image(2, &["v2"]).await;
-        let (full, _) = open(&stores, EventfulLayouts::new(&layouts, call, Event::Full)).await;
+        let (full, _) = open(&stores, with_event(&layouts, call, Event::Full)).await;
         assert!(full.layouts.project().await.is_err());
         assert!(layouts.read(&name("a"), &deleted.digest).await.unwrap().is_none());
         full.layouts.project().await.unwrap();
