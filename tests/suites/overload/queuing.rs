@@ -41,7 +41,7 @@ async fn tenants_share_the_database(shape: Shape) {
     RequestFlood::start(&[weighted]).await.gets_share(4, &flood).await;
     drop(flood);
 
-    operators_see_verified_names_only(&registry).await;
+    operators_see_verified_names_only(&registry, shape).await;
     streams_of_one_connection_take_turns(&registry).await;
     work_for_clients_that_left_is_dropped(&registry, &alice).await;
 }
@@ -83,7 +83,7 @@ async fn the_doctor_and_probes_do_not_queue(registry: &SlowRegistry, flood: &Req
     wait::until("pulls wait", async || waits("pull").await > 0).await;
 }
 
-async fn operators_see_verified_names_only(registry: &SlowRegistry) {
+async fn operators_see_verified_names_only(registry: &SlowRegistry, shape: Shape) {
     let gateway = &registry.gateways[0];
     let impostor = TenantClient { address: 9, ..TenantClient::user(gateway, "mallory", "wrong") };
     impostor.get("/v2/").await.expect(401);
@@ -104,6 +104,9 @@ async fn operators_see_verified_names_only(registry: &SlowRegistry) {
         consumers.iter().all(|(_, name)| table.contains(name)) && !table.contains("mallory"),
         "{table}"
     );
+    for label in [" of the gateway on ", "other gateways are not included"] {
+        assert_eq!(table.contains(label), shape == Shape::Cluster, "{table}");
+    }
 }
 
 /// A proxy sends the requests of all its clients over one HTTP/2 connection.

@@ -57,11 +57,17 @@ pub struct TopConsumer {
     pub usage: ConsumerUsage,
 }
 
-pub(super) fn top_consumers(consumers: &[TopConsumer]) -> Markup {
+pub(super) fn top_consumers(consumers: &[TopConsumer], gateway: Option<&str>) -> Markup {
     html! {
         @if !consumers.is_empty() {
-            h2 id="consumers" { "Top consumers" }
-            p { "Requests to this gateway in the last one to two minutes, by total waiting time." }
+            h2 id="consumers" { "Top consumers" @if let Some(gateway) = gateway { " of " (gateway) } }
+            p {
+                "Requests in the last one to two minutes, by total waiting time."
+                @if gateway.is_some() {
+                    " " strong { "Requests to other gateways are not included." }
+                    " For the whole cluster, sum the metric " code { "zot_top_consumer_wait_seconds" } "."
+                }
+            }
             div.wide {
                 table.stack {
                     thead { tr { th { "Consumer" } th { "Requests" } th { "Average wait" } th { "Downloaded" } } }

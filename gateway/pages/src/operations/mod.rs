@@ -28,6 +28,8 @@ pub struct OperationsPage {
     pub overview: StorageOverview,
     /// The largest consumers of this gateway.
     pub consumers: Vec<TopConsumer>,
+    /// What to call this gateway, if there may be others.
+    pub gateway: Option<String>,
     /// The keys and certificates whose signatures are trusted; nothing if signatures are not
     /// verified.
     pub keys: Option<Vec<TrustedKeyView>>,
@@ -40,7 +42,7 @@ pub struct OperationsPage {
 
 /// The Operations page.
 pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
-    let OperationsPage { findings, overview, consumers, keys, changes, may_change } = page;
+    let OperationsPage { findings, overview, consumers, gateway, keys, changes, may_change } = page;
     let content = html! {
         h1 { "Operations" }
         div data-live="10" {
@@ -54,7 +56,7 @@ pub fn operations(frame: &PageFrame, page: &OperationsPage) -> String {
             (cooldown::held_back(overview, frame.now_unix_ms, *may_change))
             (plans::copies(&overview.upstreams(), frame.now_unix_ms))
             (cache::savings(&overview.traffic()))
-            (consumers::top_consumers(consumers))
+            (consumers::top_consumers(consumers, gateway.as_deref()))
             @if let Some(changes) = changes { (changes::last_changes(changes, frame.now_unix_ms)) }
         }
         @if let Some(keys) = keys { (trust::trusted_keys(frame, keys, *may_change)) }

@@ -7,6 +7,7 @@ use zot_cluster::AuditedChange;
 use zot_contract::{TrustedKey, UserName};
 use zot_oci::Digest;
 use zot_pages::{OperationsPage, TrustedKeyView};
+use zot_process::process_report;
 use zot_trust::{TrustStore, as_text, key_label};
 
 use super::{page, show::BrowserRequest};
@@ -62,6 +63,14 @@ impl BrowserRequest<'_> {
             findings.iter_mut().for_each(withhold_cause);
             findings.dedup();
         }
+        // Behind a load balancer, each refresh of the page may come from another gateway.
+        let gateway = self.call.claims.map(|_| {
+            if self.call.permit.may_inspect() {
+                format!("the gateway on {}", process_report().host)
+            } else {
+                "one gateway".to_owned()
+            }
+        });
         let shown = OperationsPage {
             findings,
             overview,
@@ -70,6 +79,7 @@ impl BrowserRequest<'_> {
                 .consumers
                 .map(|it| it.top(Instant::now().into_std()))
                 .unwrap_or_default(),
+            gateway,
             keys,
             changes,
             may_change: self.call.permit.may_administer(),
