@@ -80,11 +80,25 @@ async fn pull_during_a_restart(client: &Client, server: &mut Postgres) {
     let outage = async {
         let stale = client.get_manifest("app", &pulled.digest()).await.expect(200);
         assert!(stale.header("warning").starts_with("299"));
-        until_pulls_wait(client, 2).await;
+        until_pulls_wait(client, 4).await;
         server.restart().await;
     };
     let by_tag = || client.get_manifest("other", "v1");
-    let (anonymous, by_key, ()) = tokio::join!(by_tag(), by_tag().basic("alice", &key), outage);
+    // containerd posts a form, which each attempt needs again.
+    let posted = client
+        .post("/zot/auth/token")
+        .header("content-type", "application/x-www-form-urlencoded")
+        .body(format!(
+            "grant_type=password&username=alice&password={key}&scope=repository:other:pull"
+        ));
+    let queried = client.get("/zot/auth/token?scope=repository:other:pull").basic("alice", &key);
+    let (anonymous, by_key, posted, queried, ()) =
+        tokio::join!(by_tag(), by_tag().basic("alice", &key), posted, queried, outage);
+    for issued in [posted, queried] {
+        let bearer = format!("Bearer {}", issued.expect(200).json()["token"].as_str().unwrap());
+        // Only alice may read them.
+        client.get("/metrics").header("authorization", &bearer).await.expect(200);
+    }
     for reply in [anonymous, by_key] {
         assert!(reply.expect(200).body == unpulled.manifest.bytes);
     }
@@ -95,6 +109,7 @@ async fn restart_the_database(shape: Shape) {
     let endpoints = Endpoints { postgresql: Some(server.url("postgres")), ..shared };
     let policy = json!({"anonymousPolicy": ["read", "create"], "defaultPolicy": ["read"]});
     let settings = settings().into_iter().chain([
+        ("/http/externalUrl", json!("http://registry.test")),
         ("/http/auth", json!({"htpasswd": {"path": PASSWORDS}, "apikey": true})),
         (
             "/http/accessControl",

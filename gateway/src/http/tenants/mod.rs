@@ -107,4 +107,25 @@ mod tests {
         assert_eq!(flow("robot+prod+ci", CredentialKind::Certificate), (false, 1));
         assert_eq!(flow("prod", CredentialKind::Htpasswd), (false, 1));
     }
+
+    #[test]
+    fn only_the_requests_of_a_pull_have_its_class() {
+        let blob = format!("/v2/app/blobs/sha256:{:064}", 0);
+        for (method, path, class) in [
+            (Method::POST, "/zot/auth/token", FlowClass::Pull),
+            (Method::HEAD, "/v2/app/manifests/v1", FlowClass::Pull),
+            (Method::GET, &blob, FlowClass::Pull),
+            (Method::DELETE, &blob, FlowClass::Push),
+            (Method::PUT, "/v2/app/manifests/v1", FlowClass::Push),
+            (Method::POST, "/v2/app/blobs/uploads/", FlowClass::Push),
+            (Method::GET, "/v2/app/tags/list", FlowClass::List),
+            (Method::GET, "/v2/_catalog", FlowClass::List),
+        ] {
+            assert_eq!(
+                request_class(&Route::parse(path).unwrap(), &method),
+                class,
+                "{method} {path}"
+            );
+        }
+    }
 }
