@@ -48,19 +48,19 @@ impl<'a> RequestedBlob<'a> {
 
     /// Returns the body with all bytes. `check` is what [`DigestCheck::observe`] found when they
     /// were opened.
-    pub(crate) fn whole(
+    pub(crate) fn full_body(
         self,
         opened: BlobBody,
         check: Option<Arc<DigestCheck>>,
     ) -> Result<Body, HttpRefusal> {
         match ByteRange::full(opened.size) {
-            Some(all) => self.range(opened, all, check),
+            Some(all) => self.range_body(opened, all, check),
             None => Ok(Body::empty()),
         }
     }
 
     /// Returns the body with the range that was opened.
-    pub(crate) fn range(
+    pub(crate) fn range_body(
         self,
         opened: BlobBody,
         range: ByteRange,

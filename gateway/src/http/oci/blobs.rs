@@ -44,7 +44,7 @@ pub(crate) async fn get(
         other => return redirect(other, digest),
     };
     let mut response =
-        response(StatusCode::OK, RequestedBlob::new(call, repository, digest).whole(blob, check)?);
+        response(StatusCode::OK, RequestedBlob::new(call, repository, digest).full_body(blob, check)?);
     describe_blob(response.headers_mut(), digest, OCTET_STREAM);
     // The server would add it, but over HTTP/2 not for an empty blob.
     response.headers_mut().insert(header::CONTENT_LENGTH, size.into());
@@ -153,7 +153,7 @@ async fn one_part(
     };
     let mut response = response(
         StatusCode::PARTIAL_CONTENT,
-        RequestedBlob::new(call, repository, digest).range(blob, range, check)?,
+        RequestedBlob::new(call, repository, digest).range_body(blob, range, check)?,
     );
     describe_blob(response.headers_mut(), digest, OCTET_STREAM);
     let content_range = format!("bytes {}-{}/{size}", range.first(), range.last());

@@ -10,7 +10,7 @@
 //! | `expiry.rs` | expires abandoned uploads |
 //! | `handover.rs` | saves and resumes sessions, so that another process can continue |
 //! | `body.rs` | reads the body of a request |
-//! | `content.rs`, `hashing.rs` | store and hash the bytes |
+//! | `content/`, `hashing.rs` | store and hash the bytes |
 //! | `quota.rs` | counts the bytes against quotas while the upload is open |
 
 mod activity;
@@ -21,7 +21,6 @@ mod handover;
 mod hashing;
 mod left;
 mod open;
-
 mod quota;
 mod requests;
 
