@@ -178,10 +178,11 @@ impl Gateway {
         connection: ClientConnection<'_>,
         cx: CallContext,
         head: &Arc<Parts>,
-        body: RequestBody,
+        mut body: RequestBody,
         report: &mut RequestLogger,
     ) -> Result<Response, HttpRefusal> {
         self.health.refuse_in_maintenance(head.uri.path())?;
+        body.reserve_window(&self.transfers, head.version)?;
         if !self.early.is_over(&self.health) && !is_of_process(&self.route(head)) {
             self.early.wait(&self.health).await;
         }

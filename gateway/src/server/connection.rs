@@ -39,9 +39,10 @@ const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Uploads arrive in pieces of at most this size.
 const BUFFER_BYTES_MAX: usize = 256 * 1024;
 /// The maximum number of bytes that a client may send ahead on one HTTP/2 stream, and on all
-/// streams of a connection together. Seven uploads can wait for a slot without blocking an eighth.
+/// streams of a connection together. Bodies that wait must not block those that are read, so
+/// `upload_windows` bounds their memory instead.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX * STREAM_WINDOW_BYTES;
 /// The largest HTTP/2 frame. Larger frames have less overhead; smaller ones let streams take turns.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
 /// The maximum number of concurrent requests on one HTTP/2 connection.

@@ -19,7 +19,7 @@ pub(crate) const SMALL_BYTES_MAX: usize = 32 * 1024;
 /// The fewest blob responses that one tenant may have open. A proxy may send them all over a few
 /// HTTP/2 connections.
 const RESPONSES_MIN: usize = 8192;
-/// The fewest HTTP/2 bodies that may wait.
+/// The fewest HTTP/2 bodies of one tenant that may wait: all streams of a connection.
 const UPLOAD_WINDOWS_MIN: usize = 128;
 
 static INTERRUPTED: Counters<1> = Counters::new(
@@ -39,7 +39,7 @@ pub(crate) struct TransferLimits {
     buffers: FairSemaphore,
     /// Request bodies that are being read.
     pub(crate) uploads: FairSemaphore,
-    /// HTTP/2 bodies that wait for `uploads`. Their flow-control windows fill meanwhile.
+    /// HTTP/2 bodies that are not read yet. Their flow-control windows fill meanwhile.
     pub(crate) upload_windows: FairSemaphore,
 }
 
@@ -48,13 +48,13 @@ impl TransferLimits {
         let shared = |resource, units: usize| {
             FairSemaphore::new(resource, FairLimits::new(units).reserving(units / 8))
         };
-        let responses = connections_max.max(RESPONSES_MIN);
+        let with_reserve = |units: usize| units.saturating_add(units / 7);
         Self {
-            responses: shared("blob_responses", responses.saturating_add(responses / 7)),
+            responses: shared("blob_responses", with_reserve(connections_max.max(RESPONSES_MIN))),
             downloads: shared("downloads", downloads_max),
             buffers: shared("download_buffers", downloads_max),
             uploads: shared("uploads", uploads_max),
-            upload_windows: shared("upload_windows", uploads_max.max(UPLOAD_WINDOWS_MIN)),
+            upload_windows: shared("upload_windows", with_reserve(uploads_max.max(UPLOAD_WINDOWS_MIN))),
         }
     }
 }

@@ -61,6 +61,8 @@ pub(crate) struct RequestBody {
     waits_since: Option<Instant>,
     /// Its pace, if it has an upload slot.
     pace: Option<UploadPace>,
+    /// Stands for its flow-control window, until it is admitted.
+    window: Option<Box<FairPermit>>,
 }
 
 /// The time for which the client's body was waited for. Clones share it.
@@ -123,8 +125,20 @@ impl RequestBody {
             waited: BodyWaitTime((!ended).then(Arc::default)),
             waits_since: None,
             pace: None,
+            window: None,
             ended,
         }
+    }
+
+    /// Counts the bytes that an HTTP/2 client can send ahead towards the current tenant, until the
+    /// body is admitted.
+    pub(crate) fn reserve_window(&mut self, limits: &TransferLimits, version: Version) -> Result<(), QueueFull> {
+        let is_small = self.ended || self.expected.is_some_and(|it| it <= SMALL_BYTES_MAX as u64);
+        if version == Version::HTTP_2 && !is_small {
+            let window = limits.upload_windows.try_acquire_for(RequestFlow::current(), 1);
+            self.window = Some(Box::new(window.ok_or(QueueFull { resource: "upload_windows" })?));
+        }
+        Ok(())
     }
 
     /// Waits for the upload slots that the body needs. A handler either streams it, or collects up
@@ -135,6 +149,8 @@ impl RequestBody {
         version: Version,
         collected_bytes_max: Option<u64>,
     ) -> Result<Option<FairPermit>, QueueFull> {
+        // Until now, it counted towards the address instead of the verified tenant.
+        self.window = None;
         let units = match collected_bytes_max.map(|most| self.expected.unwrap_or(most).min(most)) {
             _ if self.ended => return Ok(None),
             Some(bytes) if bytes <= SMALL_BYTES_MAX as u64 => return Ok(None),
@@ -146,11 +162,10 @@ impl RequestBody {
         if let Some(slot) = slots.try_acquire_for(flow, units) {
             return Ok(Some(slot));
         }
-        let full = QueueFull { resource: "uploads" };
-        let take_window = || limits.upload_windows.try_acquire_for(flow, 1).ok_or(full);
-        let _window = (version == Version::HTTP_2).then(take_window).transpose()?;
+        self.reserve_window(limits, version)?;
         let slot = timeout(SLOT_WAIT_MAX, slots.acquire_for(flow, units)).await;
-        slot.unwrap_or(Err(full)).map(Some)
+        self.window = None;
+        slot.unwrap_or(Err(QueueFull { resource: "uploads" })).map(Some)
     }
 
     /// A handle that later reports whether the body was read.
