@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use zot_contract::{BlobPiece, BlobStream, KernelBytes, RegistryError, Result, SEGMENT_BYTES};
 use zot_oci::ByteRange;
@@ -29,6 +29,8 @@ use crate::zero_copy_queue::ZeroCopyQueue;
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// How long any download keeps its slot while others wait.
 const TURN_TIME_MAX: Duration = Duration::from_secs(5);
+/// How long a download whose source sent nothing waits for a slow slot, before it tries without.
+const SLOW_SLOT_WAIT_MAX: Duration = Duration::from_secs(20);
 /// The pause between attempts during an outage.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The sizes of the range that a download reads in one turn while others wait. It adapts to what
@@ -54,9 +56,13 @@ struct DownloadState {
     /// What was taken from the stream, and is in no frame yet.
     piece: Option<Result<BlobPiece>>,
     slot: Option<FairPermit>,
+    /// Lets it keep `slot` until the first piece of the turn, however long that takes.
+    slow_slot: Option<FairPermit>,
+    /// Whether the last turn ended before the source had sent anything.
+    is_source_slow: bool,
     /// Whether a task waits for a slot or opens the stream.
     is_opening: bool,
-    /// When the last turn began, if there was one.
+    /// When the last turn got its first piece.
     turn_began: Option<Instant>,
     /// The reader, if it waits for the stream.
     reader: Option<Waker>,
@@ -158,7 +164,7 @@ impl DownloadState {
 
     /// Releases everything but an error.
     fn pause(&mut self) {
-        (self.stream, self.slot) = (None, None);
+        (self.stream, self.slot, self.slow_slot) = (None, None, None);
         self.piece.take_if(|piece| piece.is_ok());
         self.wake_reader();
     }
@@ -181,6 +187,8 @@ impl DownloadTurns {
             self.take_slot_or_pause(state);
         }
         if state.piece.is_some() {
+            state.slow_slot = None;
+            state.turn_began.get_or_insert_with(Instant::now);
             return Poll::Ready(());
         }
         if state.stream.is_none() && !state.is_opening {
@@ -194,7 +202,7 @@ impl DownloadTurns {
         let is_file = matches!(state.piece, Some(Ok(BlobPiece::Held(KernelBytes::File(_)))));
         if is_file && self.may_read_local_files() {
             state.slot = None;
-        } else if state.slot.is_none() {
+        } else if state.slot.is_none() && state.stream.is_some() {
             state.slot = self.source.limits.downloads.try_acquire_for(self.source.flow, 1);
             if state.slot.is_none() {
                 return state.pause();
@@ -205,7 +213,7 @@ impl DownloadTurns {
 
     /// Starts to wait for the next turn.
     fn resume(&mut self, state: &mut DownloadState) {
-        self.turn_bytes = match state.turn_began.map(|began| began.elapsed()) {
+        self.turn_bytes = match state.turn_began.take().map(|began| began.elapsed()) {
             Some(took) if took < STALLED_AFTER / 2 => (self.turn_bytes * 2).min(TURN_BYTES_MAX),
             Some(took) if took > STALLED_AFTER => (self.turn_bytes / 2).max(TURN_BYTES_MIN),
             _ => self.turn_bytes,
@@ -216,11 +224,12 @@ impl DownloadTurns {
         self.run(async move {
             let mut first_failure = None;
             let opened = loop {
-                match open_turn(&source, missing.clone(), turn_bytes).await {
+                match open_turn(&source, &shared, missing.clone(), turn_bytes).await {
                     Err(RegistryError::Unavailable { .. } | RegistryError::Moved { .. })
                         if first_failure.get_or_insert_with(Instant::now).elapsed()
                             < source.outage_wait =>
                     {
+                        shared.lock().pause();
                         sleep(jitter(RETRY_PAUSE)).await;
                     }
                     opened => break opened,
@@ -229,10 +238,13 @@ impl DownloadTurns {
             {
                 let mut state = shared.lock();
                 match opened {
-                    Ok((slot, stream)) => (state.slot, state.stream) = (Some(slot), Some(stream)),
-                    Err(error) => state.piece = Some(Err(error)),
+                    Ok(stream) => state.stream = Some(stream),
+                    Err(error) => {
+                        state.piece = Some(Err(error));
+                        state.pause();
+                    }
                 }
-                (state.is_opening, state.turn_began) = (false, Some(Instant::now()));
+                state.is_opening = false;
                 state.wake_reader();
             }
             watch_turn(source, shared).await;
@@ -244,19 +256,33 @@ impl DownloadTurns {
     }
 }
 
-/// Waits for a slot. Returns it, with a stream of the next bytes and the offset of their end.
+/// Waits for a slot, which it leaves in `state`. Returns a stream of the next bytes, and the offset
+/// of their end.
 async fn open_turn(
-    source: &BlobSource,
+    source: &Arc<BlobSource>,
+    state: &Arc<Mutex<DownloadState>>,
     missing: Range<u64>,
     turn_bytes: u64,
-) -> Result<(FairPermit, (BlobStream, u64))> {
+) -> Result<(BlobStream, u64)> {
     let slots = &source.limits.downloads;
-    let slot = slots.acquire_for(source.flow, 1).await.map_err(RegistryError::internal)?;
-    let is_alone = !must_share(slots, source.flow);
-    let end = if is_alone { missing.end } else { missing.end.min(missing.start + turn_bytes) };
-    let range = ByteRange::new(missing.start, end - 1);
-    let range = range.ok_or_else(|| RegistryError::internal("a complete download was resumed"))?;
-    Ok((slot, (source.open(range).await?, end)))
+    loop {
+        if std::mem::take(&mut state.lock().is_source_slow) {
+            let slow_slot = source.limits.slow_downloads.acquire_for(source.flow, 1);
+            let slow_slot = timeout(jitter(SLOW_SLOT_WAIT_MAX), slow_slot).await;
+            state.lock().slow_slot = slow_slot.ok().and_then(|granted| granted.ok());
+        }
+        let slot = slots.acquire_for(source.flow, 1).await.map_err(RegistryError::internal)?;
+        state.lock().slot = Some(slot);
+        let is_alone = !must_share(slots, source.flow);
+        let end = if is_alone { missing.end } else { missing.end.min(missing.start + turn_bytes) };
+        let range = ByteRange::new(missing.start, end - 1);
+        let range = range.ok_or_else(|| RegistryError::internal("a complete download was resumed"))?;
+        tokio::select! {
+            biased;
+            opened = source.open(range) => return Ok((opened?, end)),
+            () = watch_turn(Arc::clone(source), Arc::clone(state)) => {}
+        }
+    }
 }
 
 /// Pauses the download if others wait, and it stalls or has had its turn.
@@ -272,12 +298,18 @@ async fn watch_turn(source: Arc<BlobSource>, state: Arc<Mutex<DownloadState>>) {
             return;
         }
         let offset = state.missing.start;
-        // Otherwise a slow store would never deliver anything.
-        let awaits_first_piece = offset == first && state.reader.is_some();
         let is_over = offset == previous || began.elapsed() >= TURN_TIME_MAX;
-        if is_over && !awaits_first_piece && must_share(&source.limits.downloads, source.flow) {
-            INTERRUPTED.add(["download"], 1);
-            return state.pause();
+        if is_over && must_share(&source.limits.downloads, source.flow) {
+            // Some must go on waiting, or a slow store would never deliver anything.
+            let awaits_source = state.is_opening || offset == first && state.reader.is_some();
+            if awaits_source && state.slow_slot.is_none() {
+                state.slow_slot = source.limits.slow_downloads.try_acquire_for(source.flow, 1);
+            }
+            if !awaits_source || state.slow_slot.is_none() {
+                INTERRUPTED.add(["download"], 1);
+                state.is_source_slow = awaits_source;
+                return state.pause();
+            }
         }
         // A reader that does not come back waits for its client.
         state.wake_reader();

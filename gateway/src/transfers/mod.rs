@@ -35,6 +35,8 @@ pub(crate) struct TransferLimits {
     pub(crate) responses: FairSemaphore,
     /// Downloads with an open stream from a node or store.
     downloads: FairSemaphore,
+    /// Those of them that may keep waiting for their first piece while others need their slot.
+    slow_downloads: FairSemaphore,
     /// Downloads with large frames in the HTTP library.
     buffers: FairSemaphore,
     /// Request bodies that are being read.
@@ -52,6 +54,7 @@ impl TransferLimits {
         Self {
             responses: shared("blob_responses", with_reserve(connections_max.max(RESPONSES_MIN))),
             downloads: shared("downloads", downloads_max),
+            slow_downloads: shared("slow_downloads", downloads_max / 2),
             buffers: shared("download_buffers", downloads_max),
             uploads: shared("uploads", uploads_max),
             upload_windows: shared("upload_windows", with_reserve(uploads_max.max(UPLOAD_WINDOWS_MIN))),

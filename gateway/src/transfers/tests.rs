@@ -3,12 +3,12 @@
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use tokio::time::{sleep, timeout};
 use zot_contract::{
-    CallContext, DigestCheck, MemoryRegistry, Registry, RegistryError, Result, suite::body,
+    BlobBody, BlobStream, CallContext, DigestCheck, MemoryRegistry, Registry, RegistryCall, RegistryError, RegistryGate, Result, suite::body,
 };
-use zot_oci::{ByteRange, Digest};
+use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_runtime::fairness::{FlowKey, RequestFlow};
 
 use super::{BlobDownload, BlobSource, SMALL_BYTES_MAX, TransferLimits, UploadPace, must_share};
@@ -16,6 +16,24 @@ use super::{BlobDownload, BlobSource, SMALL_BYTES_MAX, TransferLimits, UploadPac
 const SIZE: u64 = 3_000_001;
 const MINUTE: Duration = Duration::from_secs(60);
 
+/// A registry that takes its time to open a blob, and then for the first piece.
+#[derive(Debug)]
+struct SlowRegistry(Arc<dyn Registry>, [Duration; 2]);
+
+impl RegistryGate for SlowRegistry {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry> {
+        Ok(&*self.0)
+    }
+
+    async fn read_blob(&self, cx: &CallContext, repository: &RepositoryName, digest: &Digest, range: Option<ByteRange>) -> Result<BlobBody> {
+        let [opening, first_piece] = self.1;
+        sleep(opening).await;
+        let BlobBody { size, stream } = self.0.read_blob(cx, repository, digest, range).await?;
+        Ok(BlobBody { size, stream: sleep(first_piece).map(|()| stream).flatten_stream().boxed() })
+    }
+}
+
+#[derive(Clone)]
 struct StoredBlob {
     registry: Arc<dyn Registry>,
     limits: Arc<TransferLimits>,
@@ -45,6 +63,10 @@ impl StoredBlob {
             DigestCheck::new(self.digest, SIZE).apply(stream::iter(pieces).boxed(), failed)
         };
         let (opened, check) = DigestCheck::observe(&self.digest, open).await;
+        self.start(tenant, Some(opened), check)
+    }
+
+    fn start(&self, tenant: &str, opened: Option<BlobStream>, check: Option<Arc<DigestCheck>>) -> BlobDownload {
         let source = BlobSource {
             limits: Arc::clone(&self.limits),
             flow: RequestFlow::of_tenant(FlowKey::of_identity(tenant)),
@@ -57,7 +79,7 @@ impl StoredBlob {
             outage_wait: Duration::ZERO,
             allows_stale: false.into(),
         };
-        BlobDownload::new(Arc::new(source), ByteRange::full(SIZE).unwrap(), Some(opened), None)
+        BlobDownload::new(Arc::new(source), ByteRange::full(SIZE).unwrap(), opened, None)
     }
 
     async fn download(&self, tenant: &str) -> BlobDownload {
@@ -98,6 +120,24 @@ async fn a_tenant_that_reads_nothing_gets_small_frames_and_delays_nobody() {
     }
     let first = blob.download("quiet").await.next().now_or_never();
     assert_eq!(first.unwrap().unwrap().unwrap().len(), 100_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn downloads_from_a_slow_source_complete_and_leave_slots_for_others() {
+    for delays in [[2 * MINUTE, Duration::ZERO], [Duration::ZERO, 2 * MINUTE]] {
+        let blob = StoredBlob::with_slots(4).await;
+        let registry = Arc::new(SlowRegistry(Arc::clone(&blob.registry), delays));
+        let slow = StoredBlob { registry, ..blob.clone() };
+        let count = |bytes, frame: Bytes| async move { Ok(bytes + frame.len() as u64) };
+        let waiting = [(); 12].map(|()| tokio::spawn(slow.start("a", None, None).try_fold(0, count)));
+        sleep(MINUTE / 2).await;
+        let other = timeout(MINUTE / 3, read(blob.download("a").await, Duration::ZERO)).await;
+        assert!(other.unwrap().unwrap() == blob.bytes);
+        for bytes in timeout(100 * MINUTE, join_all(waiting)).await.unwrap() {
+            assert_eq!(bytes.unwrap().unwrap(), SIZE);
+        }
+        assert_eq!((blob.limits.downloads.used(), blob.limits.slow_downloads.used()), (0, 0));
+    }
 }
 
 #[tokio::test]
