@@ -48,6 +48,8 @@ pub(crate) struct RegistryRequest<'a> {
     pub(crate) what: String,
     /// The first byte of the blob to send.
     pub(crate) from: u64,
+    /// The last one, unless that is the end of the blob.
+    pub(crate) last: Option<u64>,
     pub(crate) deadlines: RequestDeadlines,
     pub(crate) cache_chain: &'a CacheChain,
 }
@@ -78,8 +80,9 @@ impl RegistryRequest<'_> {
         if self.kind == RequestKind::Digest && self.cache_chain.is_use() {
             request = request.header(USE, "true");
         }
-        if self.from > 0 {
-            request = request.header(RANGE, format!("bytes={}-", self.from));
+        if self.from > 0 || self.last.is_some() {
+            let last = self.last.map(|last| last.to_string()).unwrap_or_default();
+            request = request.header(RANGE, format!("bytes={}-{last}", self.from));
         }
         request
     }

@@ -120,7 +120,7 @@ impl SourceClient {
         digest: &Digest,
     ) -> Result<Option<SourceBlob>, PeerError> {
         let source = self.source(name)?;
-        let stream = match source.blob(digest, 0).await {
+        let stream = match source.blob(digest, 0, None).await {
             Err(error) if error.is_absent_or_denied() => return Ok(None),
             stream => stream?,
         };

@@ -13,6 +13,7 @@ use zot_runtime::tasks::spawn_blocking;
 use super::{
     DownloadStop, Sources,
     storage_availability::StorageAvailability,
+    uncached_blobs::UncachedBlobs,
     upstream_download::{PIECES_MAX, UpstreamDownload},
 };
 use crate::error::PeerError;
@@ -27,6 +28,7 @@ pub(super) struct BlobDownload {
     /// The directory for the temporary file.
     pub(super) directory: PathBuf,
     pub(super) room: Arc<StorageAvailability>,
+    pub(super) uncached: Arc<UncachedBlobs>,
     /// The temporary file.
     pub(super) file: Arc<GrowingFile<DownloadStop>>,
 }
@@ -39,7 +41,7 @@ impl BlobDownload {
         repository: &RepositoryName,
         digest: &Digest,
     ) -> Result<(), PeerError> {
-        let Self { sources, is_lost, limited, directory, room, file } = self;
+        let Self { sources, is_lost, limited, directory, room, uncached, file } = self;
         // The download before this one may have ended a moment ago.
         if !is_lost
             && registry.stat_blob(&CallContext::internal(), repository, digest).await.is_ok()
@@ -60,6 +62,7 @@ impl BlobDownload {
                 to_store,
                 file: &file,
                 taken: 0,
+                last: None,
                 is_for_client: false,
                 limited: Some(&limited),
             }
@@ -81,6 +84,9 @@ impl BlobDownload {
             stored.inspect_err(|error| room.note_refusal(error)).map_err(PeerError::failed)
         };
         let (received, stored) = tokio::join!(receiving, storing);
+        if let (Ok(()), Err(_), Some(size)) = (&received, &stored, file.size()) {
+            uncached.get_or_insert(&(repository.clone(), *digest), size);
+        }
         // If the download failed, that is why the blob could not be stored.
         stored.or_else(|failure| received.and(Err(failure)))
     }

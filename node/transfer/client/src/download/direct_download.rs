@@ -1,11 +1,13 @@
 //! A download for a single client, because the disk has no room for a file that all could read.
 
+use std::{ops::Range, pin::Pin, sync::Arc};
+
 use bytes::{Buf as _, Bytes};
 use futures::{
     StreamExt as _, TryStreamExt as _,
     channel::mpsc,
     future::ready,
-    stream::{self, BoxStream},
+    stream::{self, BoxStream, Peekable},
 };
 use tokio::sync::mpsc as queue;
 use zot_contract::GrowingFile;
@@ -14,57 +16,57 @@ use zot_oci::{Digest, DigestHasher};
 use super::{
     Sources,
     blob_download::expected,
+    uncached_blobs::UncachedBlob,
     upstream_download::{PIECES_MAX, UpstreamDownload},
 };
 use crate::error::PeerError;
 
-/// The rest of a blob.
+/// A range of a blob.
 pub(super) struct DirectDownload {
-    bytes: BoxStream<'static, Result<Bytes, PeerError>>,
-    digest: Digest,
-    /// The hash of all bytes so far.
+    bytes: Peekable<BoxStream<'static, Result<Bytes, PeerError>>>,
+    blob: Arc<UncachedBlob>,
+    /// The offset of the next byte from the upstream, and the hash of all bytes before it.
+    offset: u64,
     hasher: DigestHasher,
-    /// The newest piece. It is held back because the last piece of the blob must not go out before
-    /// the digest was checked.
-    held: Bytes,
-    /// How many of the next bytes the reader does not want.
-    unwanted: u64,
+    wanted: Range<u64>,
 }
 
 impl DirectDownload {
-    /// Fetches the bytes after the first `taken`, whose hash is `hasher`, and drops the first
-    /// `unwanted` of them.
+    /// Fetches the bytes from a checkpoint on, and drops those before `wanted`.
     pub(super) fn new(
         sources: Sources,
-        digest: Digest,
-        taken: u64,
-        hasher: DigestHasher,
-        unwanted: u64,
+        blob: Arc<UncachedBlob>,
+        (offset, hasher): (u64, DigestHasher),
+        wanted: Range<u64>,
     ) -> Self {
-        Self { bytes: fetch(sources, digest, taken), digest, hasher, held: Bytes::new(), unwanted }
+        let last = wanted.end.checked_sub(1).filter(|_| wanted.end < blob.size);
+        let bytes = fetch(sources, blob.digest, offset, last).peekable();
+        Self { bytes, blob, offset, hasher, wanted }
     }
 
-    /// The next bytes; none at the end.
+    /// Waits until the upstream sends something.
+    pub(super) async fn connect(&mut self) -> Result<(), PeerError> {
+        Pin::new(&mut self.bytes).next_if(Result::is_err).await.transpose().map(drop)
+    }
+
+    /// Returns the next bytes of the range. The last ones of the blob come only if its digest matches.
     pub(super) async fn next(&mut self) -> Result<Bytes, PeerError> {
-        loop {
-            let mut piece = match self.bytes.try_next().await? {
-                Some(piece) => {
-                    self.hasher.update(&piece);
-                    std::mem::replace(&mut self.held, piece)
-                }
-                None if self.held.is_empty() => return Ok(Bytes::new()),
-                None => {
-                    expected(&self.digest, self.hasher.clone().finish())?;
-                    std::mem::take(&mut self.held)
-                }
-            };
-            let unwanted = piece.len().min(usize::try_from(self.unwanted).unwrap_or(usize::MAX));
-            self.unwanted -= unwanted as u64;
+        let length = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        while let Some(mut piece) = self.bytes.try_next().await? {
+            piece.truncate(length(self.wanted.end.saturating_sub(self.offset)));
+            let unwanted = piece.len().min(length(self.wanted.start.saturating_sub(self.offset)));
+            self.hasher.update(&piece);
+            self.offset += piece.len() as u64;
+            self.blob.add_checkpoint(self.offset, &self.hasher);
+            if self.offset == self.blob.size {
+                expected(&self.blob.digest, self.hasher.clone().finish()).inspect_err(|_| self.blob.discard())?;
+            }
             piece.advance(unwanted);
             if !piece.is_empty() {
                 return Ok(piece);
             }
         }
+        Err(PeerError::failed("a blob is shorter than the upstream announced"))
     }
 }
 
@@ -73,6 +75,7 @@ fn fetch(
     sources: Sources,
     digest: Digest,
     taken: u64,
+    last: Option<u64>,
 ) -> BoxStream<'static, Result<Bytes, PeerError>> {
     let (to_file, mut pieces) = queue::channel(PIECES_MAX);
     let taking = async move {
@@ -84,6 +87,7 @@ fn fetch(
             to_store,
             file: &file,
             taken,
+            last,
             is_for_client: true,
             limited: None,
         }

@@ -8,6 +8,7 @@ mod blob_download;
 mod direct_download;
 mod reading;
 mod storage_availability;
+mod uncached_blobs;
 mod upstream_download;
 
 use std::{
@@ -23,7 +24,7 @@ use zot_contract::{GrowingFile, GrowingFileReader, Registry};
 use zot_oci::{Digest, DigestHasher, RepositoryName};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks, SharedTask};
 
-use self::blob_download::BlobDownload;
+use self::{blob_download::BlobDownload, uncached_blobs::UncachedBlobs};
 pub use self::storage_availability::StorageAvailability;
 use crate::{error::PeerError, registry::RemoteRepository};
 
@@ -42,13 +43,15 @@ pub struct RunningDownloads {
     directory: Arc<ArcSwap<PathBuf>>,
     /// Whether blobs can be stored at the moment.
     pub room: Arc<StorageAvailability>,
+    uncached: Arc<UncachedBlobs>,
     running: DeduplicatedTasks<Key, Result<(), PeerError>, SharedDownload>,
 }
 
 /// A blob that is being fetched.
 pub struct RunningDownload {
-    digest: Digest,
+    key: Key,
     sources: Sources,
+    uncached: Arc<UncachedBlobs>,
     /// Its result says whether the registry here has the blob.
     task: SharedTask<Result<(), PeerError>, SharedDownload>,
 }
@@ -89,7 +92,7 @@ impl RunningDownloads {
     pub fn new(registry: Arc<dyn Registry>, directory: PathBuf, tasks: BackgroundTasks) -> Self {
         let running = DeduplicatedTasks::new("fetch-blob", tasks);
         let directory = Arc::new(ArcSwap::from_pointee(directory));
-        Self { registry, directory, room: Arc::default(), running }
+        Self { registry, directory, room: Arc::default(), uncached: Arc::default(), running }
     }
 
     /// Puts the temporary files of later downloads into another directory.
@@ -136,6 +139,7 @@ impl RunningDownloads {
                 limited: shared.limited.clone(),
                 directory: PathBuf::clone(&self.directory.load()),
                 room: Arc::clone(&self.room),
+                uncached: Arc::clone(&self.uncached),
                 file: Arc::new(file),
             };
             let repository = repository.clone();
@@ -145,6 +149,7 @@ impl RunningDownloads {
         if !sources.iter().all(|source| source.is_for_copies()) {
             task.followed.limited.cancel();
         }
-        RunningDownload { digest: *digest, sources, task }
+        let (key, uncached) = ((repository.clone(), *digest), Arc::clone(&self.uncached));
+        RunningDownload { key, sources, uncached, task }
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct UpstreamDownload<'a> {
     pub(super) file: &'a GrowingFile<DownloadStop>,
     /// The offset of the next byte.
     pub(super) taken: u64,
+    /// The last byte that is needed, unless that is the end of the blob.
+    pub(super) last: Option<u64>,
     /// Whether a single client takes the bytes, as slowly as it likes.
     pub(super) is_for_client: bool,
     /// Until this is cancelled, the bandwidth limit of scheduled sync applies.
@@ -101,7 +103,7 @@ impl UpstreamDownload<'_> {
         } else {
             None
         };
-        let mut download = source.blob(digest, self.taken).await?;
+        let mut download = source.blob(digest, self.taken, self.last).await?;
         if self.is_for_client {
             // A few slow clients must not keep the others from downloading.
             download.give_up_turn();
@@ -130,6 +132,7 @@ impl UpstreamDownload<'_> {
             }
         }
         match download.size {
+            _ if self.last.is_some_and(|last| self.taken > last) => Ok(download.sender),
             Some(size) if size != self.taken => {
                 let failure =
                     PeerError::failed(format!("a blob of {size} bytes ended after {}", self.taken));

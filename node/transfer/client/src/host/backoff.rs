@@ -197,7 +197,7 @@ mod tests {
                 kind,
                 repository,
                 what: String::new(),
-                from: 0,
+                from: 0, last: None,
                 deadlines,
                 cache_chain: &cache_chain,
             }

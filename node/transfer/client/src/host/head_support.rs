@@ -64,7 +64,7 @@ mod tests {
                 kind: RequestKind::Manifest,
                 repository: "app",
                 what: what.to_owned(),
-                from: 0,
+                from: 0, last: None,
                 deadlines,
                 cache_chain: &cache_chain,
             }

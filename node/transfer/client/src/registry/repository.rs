@@ -175,16 +175,19 @@ impl RemoteRepository {
         read.map_err(|failure| host.failed(&request, failure.into()))
     }
 
-    /// Downloads a blob from byte `from` on. Waits while `reqConcurrent` downloads are running.
+    /// Downloads a blob from byte `from` on, at least up to `last` or else to its end. Waits while
+    /// `reqConcurrent` downloads are running.
     pub(crate) async fn blob(
         &self,
         digest: &Digest,
         from: u64,
+        last: Option<u64>,
     ) -> Result<RemoteBlobStream<'_>, PeerError> {
         let turn = self.registry.downloads.acquire().await.map_err(PeerError::failed)?;
         let deadlines = RequestDeadlines::new(self.registry.blob_timeout, true);
         let request = RegistryRequest {
             from,
+            last,
             ..self.request(RequestKind::Blob, format!("blobs/{digest}"), deadlines)
         };
         let (response, host) = self.registry.request(&request).await?;
@@ -219,7 +222,7 @@ impl RemoteRepository {
             kind,
             repository: self.name.as_str(),
             what,
-            from: 0,
+            from: 0, last: None,
             deadlines,
             cache_chain: &self.cache_chain,
         }

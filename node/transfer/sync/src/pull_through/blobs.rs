@@ -81,10 +81,15 @@ impl PullThrough {
     ) -> Result<BlobBody> {
         let Some(sources) = self.sources(cx, repository) else { return Err(refusal) };
         let downloads = &self.images.downloads;
+        if is_absence(&refusal)
+            && let Err(failure) = self.images.admit_blob(&sources, repository, digest).await
+        {
+            return Err(failure.into_error(|| refusal));
+        }
+        if let Some(resumed) = downloads.resume(repository, digest, &sources, range).await.transpose() {
+            return resumed.map_err(|error| UpstreamFailure::from(error).into_error(|| refusal));
+        }
         let download = if is_absence(&refusal) {
-            if let Err(failure) = self.images.admit_blob(&sources, repository, digest).await {
-                return Err(failure.into_error(|| refusal));
-            }
             downloads.begin(repository, digest, &sources)
         } else {
             downloads.begin_again(repository, digest, &sources)

@@ -1,5 +1,7 @@
 //! On a full disk, upstream content passes through, and nothing is stored.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use zot_contract::{Blobs as _, Manifests as _};
 use zot_oci::Tag;
 
@@ -69,4 +71,40 @@ async fn a_client_that_stops_reading_holds_up_nobody() {
     let read =
         tokio::time::timeout(std::time::Duration::from_secs(10), blob(&here, &second, None)).await;
     assert_eq!(read.unwrap().unwrap(), "a layer");
+}
+
+#[tokio::test]
+async fn a_download_in_turns_fetches_only_the_missing_bytes() {
+    let content: Bytes = (0..900_000).map(|at| (at % 251) as u8).collect();
+    for supports_ranges in [true, false] {
+        let served = content.clone();
+        let there = Scripted::start(move |asked| {
+            if supports_ranges { part(asked, &served) } else { Answer::new(200).body(served.clone()) }
+        })
+        .await;
+        let (here, digest) = (full(&there), Digest::sha256(&content));
+        // The third turn repeats bytes that a pause has dropped.
+        for (first, last) in [(0, 299_999), (300_000, 599_999), (599_000, 699_999), (700_000, 899_999)] {
+            let read = blob(&here, &digest, ByteRange::new(first, last)).await.unwrap();
+            assert!(read == content[first as usize..=last as usize]);
+        }
+        let requests = there.received_requests();
+        let ranges: Vec<_> = requests.iter().map(|asked| asked.header("range")).collect();
+        let ["", "bytes=0-299999", "bytes=300000-599999", repeated, "bytes=700000-"] = ranges[..] else {
+            panic!("{ranges:?}");
+        };
+        assert!(!repeated.starts_with("bytes=0-"), "{repeated}");
+    }
+}
+
+#[tokio::test]
+async fn wrong_bytes_in_an_earlier_turn_fail_the_last_one_and_are_then_forgotten() {
+    let is_right = Arc::new(AtomicBool::new(false));
+    let served = Arc::clone(&is_right);
+    let there = Scripted::start(move |asked| part(asked, &vec![u8::from(served.load(Relaxed)); 1000].into())).await;
+    let (here, digest) = (full(&there), Digest::sha256(&[1; 1000]));
+    blob(&here, &digest, ByteRange::new(0, 499)).await.unwrap();
+    is_right.store(true, Relaxed);
+    blob(&here, &digest, ByteRange::new(500, 999)).await.unwrap_err();
+    assert_eq!(blob(&here, &digest, ByteRange::new(500, 999)).await.unwrap(), [1; 500][..]);
 }

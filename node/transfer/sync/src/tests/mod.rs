@@ -147,11 +147,12 @@ impl Image {
 
 /// Responds with the range of a blob that the request asks for.
 fn part(asked: &Asked, whole: &Bytes) -> Answer {
-    match asked.header("range").strip_prefix("bytes=").and_then(|range| range.strip_suffix('-')) {
-        Some(first) => {
+    match asked.header("range").strip_prefix("bytes=").and_then(|range| range.split_once('-')) {
+        Some((first, last)) => {
             let first: usize = first.parse().unwrap();
-            let range = format!("bytes {first}-{}/{}", whole.len() - 1, whole.len());
-            Answer::new(206).header("content-range", range).body(whole.slice(first..))
+            let last = last.parse().unwrap_or(whole.len() - 1);
+            let range = format!("bytes {first}-{last}/{}", whole.len());
+            Answer::new(206).header("content-range", range).body(whole.slice(first..=last))
         }
         None => Answer::new(200).body(whole.clone()),
     }
