@@ -52,14 +52,17 @@ impl DirectDownload {
     /// Returns the next bytes of the range. The last ones of the blob come only if its digest matches.
     pub(super) async fn next(&mut self) -> Result<Bytes, PeerError> {
         let length = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-        while let Some(mut piece) = self.bytes.try_next().await? {
-            piece.truncate(length(self.wanted.end.saturating_sub(self.offset)));
+        while self.offset < self.wanted.end
+            && let Some(mut piece) = self.bytes.try_next().await?
+        {
+            piece.truncate(length(self.wanted.end - self.offset));
             let unwanted = piece.len().min(length(self.wanted.start.saturating_sub(self.offset)));
             self.hasher.update(&piece);
             self.offset += piece.len() as u64;
             self.blob.add_checkpoint(self.offset, &self.hasher);
             if self.offset == self.blob.size {
-                expected(&self.blob.digest, self.hasher.clone().finish()).inspect_err(|_| self.blob.discard())?;
+                expected(&self.blob.digest, self.hasher.clone().finish())
+                    .inspect_err(|_| self.blob.discard())?;
             }
             piece.advance(unwanted);
             if !piece.is_empty() {

@@ -24,8 +24,8 @@ use zot_contract::{GrowingFile, GrowingFileReader, Registry};
 use zot_oci::{Digest, DigestHasher, RepositoryName};
 use zot_runtime::tasks::{BackgroundTasks, DeduplicatedTasks, SharedTask};
 
-use self::{blob_download::BlobDownload, uncached_blobs::UncachedBlobs};
 pub use self::storage_availability::StorageAvailability;
+use self::{blob_download::BlobDownload, uncached_blobs::UncachedBlobs};
 use crate::{error::PeerError, registry::RemoteRepository};
 
 /// The repositories that may have a blob, in the order in which they are asked.

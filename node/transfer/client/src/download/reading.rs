@@ -7,7 +7,8 @@ use zot_contract::{BlobBody, BlobPiece, GrowingFileError, RegistryError};
 use zot_oci::{ByteRange, Digest, RepositoryName};
 
 use super::{
-    DownloadStop, DownloadedFile, Key, RunningDownload, RunningDownloads, Sources, direct_download::DirectDownload, uncached_blobs::UncachedBlobs,
+    DownloadStop, DownloadedFile, Key, RunningDownload, RunningDownloads, Sources,
+    direct_download::DirectDownload, uncached_blobs::UncachedBlobs,
 };
 use crate::{error::PeerError, registry::RemoteRepository};
 
@@ -39,16 +40,18 @@ impl RunningDownloads {
         let Some(blob) = blob.filter(|blob| range.last() < blob.size) else { return Ok(None) };
         let sources = sources.iter().map(|source| source.borrow().clone()).collect();
         let (size, checkpoint) = (blob.size, blob.checkpoint_before(range.first()));
-        let mut direct = DirectDownload::new(sources, blob, checkpoint, range.first()..range.last() + 1);
+        let mut direct =
+            DirectDownload::new(sources, blob, checkpoint, range.first()..range.last() + 1);
         direct.connect().await?;
-        let pieces = stream::try_unfold((direct, range.length()), |(mut direct, missing)| async move {
-            if missing == 0 {
-                return Ok(None);
-            }
-            let bytes = direct.next().await.map_err(RegistryError::internal)?;
-            let missing = missing - bytes.len() as u64;
-            Ok(Some((bytes, (direct, missing))))
-        });
+        let pieces =
+            stream::try_unfold((direct, range.length()), |(mut direct, missing)| async move {
+                if missing == 0 {
+                    return Ok(None);
+                }
+                let bytes = direct.next().await.map_err(RegistryError::internal)?;
+                let missing = missing - bytes.len() as u64;
+                Ok(Some((bytes, (direct, missing))))
+            });
         Ok(Some(BlobBody::new(size, pieces)))
     }
 }

@@ -197,7 +197,8 @@ mod tests {
                 kind,
                 repository,
                 what: String::new(),
-                from: 0, last: None,
+                from: 0,
+                last: None,
                 deadlines,
                 cache_chain: &cache_chain,
             }

@@ -64,7 +64,8 @@ mod tests {
                 kind: RequestKind::Manifest,
                 repository: "app",
                 what: what.to_owned(),
-                from: 0, last: None,
+                from: 0,
+                last: None,
                 deadlines,
                 cache_chain: &cache_chain,
             }

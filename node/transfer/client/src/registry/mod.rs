@@ -181,8 +181,15 @@ impl RegistryClient {
             } else {
                 RequestDeadlines::new(PAGE_TIMEOUT, false)
             };
-            let request =
-                RegistryRequest { kind, repository, what, from: 0, last: None, deadlines, cache_chain };
+            let request = RegistryRequest {
+                kind,
+                repository,
+                what,
+                from: 0,
+                last: None,
+                deadlines,
+                cache_chain,
+            };
             Ok((self.request(&request).await?.0, cache_chain.deadline(deadlines)))
         };
         read_list(path, has_page_size, get).await

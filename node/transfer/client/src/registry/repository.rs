@@ -222,7 +222,8 @@ impl RemoteRepository {
             kind,
             repository: self.name.as_str(),
             what,
-            from: 0, last: None,
+            from: 0,
+            last: None,
             deadlines,
             cache_chain: &self.cache_chain,
         }

@@ -86,7 +86,9 @@ impl PullThrough {
         {
             return Err(failure.into_error(|| refusal));
         }
-        if let Some(resumed) = downloads.resume(repository, digest, &sources, range).await.transpose() {
+        if let Some(resumed) =
+            downloads.resume(repository, digest, &sources, range).await.transpose()
+        {
             return resumed.map_err(|error| UpstreamFailure::from(error).into_error(|| refusal));
         }
         let download = if is_absence(&refusal) {

@@ -2,14 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use zot_contract::{Blobs as _, Manifests as _};
-use zot_oci::Tag;
+use zot_contract::{Blobs as _, Manifests as _, RegistryCall, UploadId};
+use zot_oci::{DigestAlgorithm, Tag};
 
 use super::*;
 
-/// A registry that can write no files for what comes.
+/// A registry that can write no temporary files, and stores no blobs.
 fn full(there: &Scripted) -> Here {
-    let here = Here::before(&there.section());
+    let here = refusing(there);
     std::fs::remove_dir(here.directory.path()).unwrap();
     here
 }
@@ -79,18 +79,25 @@ async fn a_download_in_turns_fetches_only_the_missing_bytes() {
     for supports_ranges in [true, false] {
         let served = content.clone();
         let there = Scripted::start(move |asked| {
-            if supports_ranges { part(asked, &served) } else { Answer::new(200).body(served.clone()) }
+            if supports_ranges {
+                part(asked, &served)
+            } else {
+                Answer::new(200).body(served.clone())
+            }
         })
         .await;
         let (here, digest) = (full(&there), Digest::sha256(&content));
         // The third turn repeats bytes that a pause has dropped.
-        for (first, last) in [(0, 299_999), (300_000, 599_999), (599_000, 699_999), (700_000, 899_999)] {
+        for (first, last) in
+            [(0, 299_999), (300_000, 599_999), (599_000, 699_999), (700_000, 899_999)]
+        {
             let read = blob(&here, &digest, ByteRange::new(first, last)).await.unwrap();
             assert!(read == content[first as usize..=last as usize]);
         }
         let requests = there.received_requests();
         let ranges: Vec<_> = requests.iter().map(|asked| asked.header("range")).collect();
-        let ["", "bytes=0-299999", "bytes=300000-599999", repeated, "bytes=700000-"] = ranges[..] else {
+        let ["", "bytes=0-299999", "bytes=300000-599999", repeated, "bytes=700000-"] = ranges[..]
+        else {
             panic!("{ranges:?}");
         };
         assert!(!repeated.starts_with("bytes=0-"), "{repeated}");
@@ -101,10 +108,61 @@ async fn a_download_in_turns_fetches_only_the_missing_bytes() {
 async fn wrong_bytes_in_an_earlier_turn_fail_the_last_one_and_are_then_forgotten() {
     let is_right = Arc::new(AtomicBool::new(false));
     let served = Arc::clone(&is_right);
-    let there = Scripted::start(move |asked| part(asked, &vec![u8::from(served.load(Relaxed)); 1000].into())).await;
+    let there = Scripted::start(move |asked| {
+        part(asked, &vec![u8::from(served.load(Relaxed)); 1000].into())
+    })
+    .await;
     let (here, digest) = (full(&there), Digest::sha256(&[1; 1000]));
     blob(&here, &digest, ByteRange::new(0, 499)).await.unwrap();
     is_right.store(true, Relaxed);
     blob(&here, &digest, ByteRange::new(500, 999)).await.unwrap_err();
     assert_eq!(blob(&here, &digest, ByteRange::new(500, 999)).await.unwrap(), [1; 500][..]);
+}
+
+/// A registry that refuses blobs.
+#[derive(Debug, Default)]
+struct RefusingRegistry(MemoryRegistry);
+
+impl zot_contract::RegistryGate for RefusingRegistry {
+    fn admit(&self, _: &CallContext, _: RegistryCall<'_>) -> Result<&dyn Registry, RegistryError> {
+        Ok(&self.0)
+    }
+
+    async fn open_upload(
+        &self,
+        _: &CallContext,
+        _: &RepositoryName,
+        _: DigestAlgorithm,
+    ) -> Result<UploadId, RegistryError> {
+        Err(RegistryError::internal("no room"))
+    }
+}
+
+fn refusing(there: &Scripted) -> Here {
+    let (memory, directory): (Arc<dyn Registry>, _) =
+        (Arc::new(RefusingRegistry::default()), tempfile::tempdir().unwrap());
+    let held_back = HeldBackImages::new(Arc::<RememberedCooldowns>::default(), None);
+    let through = PullThrough::new(
+        Arc::clone(&memory),
+        Arc::new(NothingDeleted),
+        held_back,
+        &there.section(),
+        directory.path(),
+        &BackgroundTasks::new(),
+    );
+    Here { through: through.unwrap(), memory, directory }
+}
+
+#[tokio::test]
+async fn a_blob_that_the_store_refuses_is_resumed_with_ranges_too() {
+    let there = Image::new(b"a layer").start().await;
+    let (here, digest) = (refusing(&there), Digest::sha256(b"a layer"));
+    // The temporary file serves reads until the store has refused.
+    while !there.received_requests().iter().any(|asked| asked.header("range") == "bytes=0-3") {
+        assert!(there.requests().len() < 5);
+        assert_eq!(blob(&here, &digest, ByteRange::new(2, 3)).await.unwrap(), "la");
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(blob(&here, &digest, ByteRange::new(4, 6)).await.unwrap(), "yer");
+    assert_eq!(there.received_requests().last().unwrap().header("range"), "bytes=4-");
 }

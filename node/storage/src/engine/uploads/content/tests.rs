@@ -31,8 +31,7 @@ async fn uploads_that_are_hashed_together_have_the_digests_of_their_bytes() {
         let (mut content, pieces) =
             (hashed_by(DigestHasher::in_lanes(), blobs), pieces(number * 123_457));
         let digest = digest_of(&pieces);
-        let taken =
-            content.take_in(UploadId::random(), blobs, stream::iter(pieces), false).await;
+        let taken = content.take_in(UploadId::random(), blobs, stream::iter(pieces), false).await;
         assert!(
             taken.is_ok() && content.digest() == digest,
             "an upload of {} bytes",
@@ -48,8 +47,7 @@ async fn an_upload_that_is_hashed_ahead_breaks_off_and_goes_back_to_where_it_was
     let mut content = hashed_by(DigestHasher::in_lanes(), &blobs);
     let (first, broken) =
         (pieces(1_200_000), || pieces(800_000).into_iter().chain([Err("broken off".into())]));
-    let expected =
-        digest_of(&pieces(1_200_000).into_iter().chain(broken()).collect::<Vec<_>>());
+    let expected = digest_of(&pieces(1_200_000).into_iter().chain(broken()).collect::<Vec<_>>());
     assert!(content.take_in(upload, &blobs, stream::iter(first), false).await.is_ok());
     for _ in 0..2 {
         let checkpoint = content.checkpoint();
@@ -69,9 +67,7 @@ async fn a_session_on_disk_does_not_depend_on_what_hashed_the_bytes() {
     let (upload, blobs) = (UploadId::random(), MemoryBlobs::default());
     for hasher in [DigestHasher::new(DigestAlgorithm::Sha256), DigestHasher::in_lanes()] {
         let mut content = hashed_by(hasher, &blobs);
-        assert!(
-            content.take_in(upload, &blobs, stream::iter(pieces(1000)), false).await.is_ok()
-        );
+        assert!(content.take_in(upload, &blobs, stream::iter(pieces(1000)), false).await.is_ok());
         let resumed = UploadContent::resume(upload, &content.record(), &blobs).await.unwrap();
         assert_eq!(resumed.map(|resumed| resumed.digest()), Some(content.digest()));
     }
