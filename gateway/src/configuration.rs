@@ -98,6 +98,7 @@ impl ServerOptions {
             keep_alive_timeout: http.limits.keep_alive_timeout,
             write_progress: limit(http.write_timeout),
             drain_timeout: http.limits.drain_timeout,
+            ..Self::default()
         }
     }
 }

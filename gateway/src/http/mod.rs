@@ -51,7 +51,6 @@ use zot_auth::{
     authn::{AuthRequestParts, LoginRejection},
 };
 use zot_contract::CallContext;
-use zot_runtime::fairness::{FlowKey, RequestFlow};
 
 use crate::{transfers::TransferLimits, zero_copy_queue::ZeroCopyQueue};
 
@@ -73,11 +72,11 @@ use self::{
     },
     request_logger::{RequestLogger, RequestRecords},
     route::{AccessRequirement, Route, RouteError},
-    tenants::{consumers::RecentConsumers, request_class},
+    tenants::{consumers::RecentConsumers, is_health_check, request_class},
     uri::host::host,
 };
 
-pub(crate) use self::search::management;
+pub(crate) use self::{search::management, tenants::ConnectionAdmission};
 
 pub use self::{
     context::{GatewayOptions, GatewayServices, PageSettings, SearchExtension},
@@ -248,7 +247,7 @@ impl Gateway {
     async fn serve(
         &self,
         opened: &GatewayServices,
-        ClientConnection { peer, outlet, assign }: ClientConnection<'_>,
+        ClientConnection { peer, outlet, admission }: ClientConnection<'_>,
         cx: CallContext,
         (mut route, head, body): (Route, &Arc<Parts>, RequestBody),
         report: &mut RequestLogger,
@@ -282,14 +281,15 @@ impl Gateway {
             identified.map_err(|rejected| challenge.rejecting(rejected))?;
         report.enter_flow(&identity, request_class(&route, &head.method), &options.weights);
         let checked_upstream = private_upstream::read_repository(&route, &requirement);
-        assign(RequestFlow::current().tenant);
+        if let Some(turn) = admission.admit(is_health_check(&route, head)) {
+            turn.await?;
+        }
         let permit =
             ClientRights { access: &access, who: &identity, asked, challenge, checked_upstream };
         let created =
             self.namespaces.create_for_push(opened, &options, &permit, &route, &cx).await?;
         if let Err(refusal) = permit.admit(&requirement, &route).await {
-            let refusal = created.explain(refusal);
-            return auth::with_cookies(Err(refusal), cookies);
+            return auth::with_cookies(Err(created.explain(refusal)), cookies);
         }
         let claim = opened
             .claims
@@ -353,8 +353,7 @@ impl Gateway {
 struct ClientConnection<'a> {
     peer: &'a ClientPeer,
     outlet: Option<ZeroCopyQueue>,
-    /// Counts the connection towards a tenant.
-    assign: &'a (dyn Fn(FlowKey) + Sync),
+    admission: &'a dyn ConnectionAdmission,
 }
 
 /// Whether a request is about the process itself, which serves it from the moment it starts.

@@ -19,11 +19,11 @@ use futures::FutureExt as _;
 use http_body::Body as _;
 use zot_auth::ClientPeer;
 use zot_contract::{CallContext, CallSubject, RequestId, TraceParent};
-use zot_runtime::{fairness::FlowKey, telemetry::chain};
+use zot_runtime::telemetry::chain;
 use zot_traces::RequestSpan;
 
 use super::{
-    ClientConnection, Gateway,
+    ClientConnection, ConnectionAdmission, Gateway,
     error::HttpRefusal,
     header, pages,
     request::{body::RequestBody, forwarded},
@@ -34,12 +34,12 @@ use crate::zero_copy_queue::ZeroCopyQueue;
 
 impl Gateway {
     /// Serves one request from `peer`, on a connection that may have an outlet. The request is
-    /// logged when the body of the response has been sent or is dropped. `assign` gets its tenant.
+    /// logged when the body of the response has been sent or is dropped.
     pub(crate) async fn respond(
         self: &Arc<Self>,
         peer: Arc<ClientPeer>,
         outlet: Option<ZeroCopyQueue>,
-        assign: &(dyn Fn(FlowKey) + Sync),
+        admission: &dyn ConnectionAdmission,
         request: Request,
     ) -> Response<LoggedBody> {
         let (head, body) = request.into_parts();
@@ -67,7 +67,7 @@ impl Gateway {
         report.waits_for(body.waited());
         let (request, flow) = (cx.request.clone(), report.tenant.login_flow());
         let answering = span.cover(self.route_request(
-            ClientConnection { peer: &peer, outlet, assign },
+            ClientConnection { peer: &peer, outlet, admission },
             cx,
             &head,
             body,

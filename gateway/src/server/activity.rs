@@ -14,13 +14,10 @@ use tokio_util::sync::CancellationToken;
 use zot_runtime::fairness::FlowKey;
 use zot_timing::milliseconds;
 
-use super::ServerOptions;
+use super::{ServerOptions, slots::ConnectionSlot};
 
 /// Milliseconds since the connection was accepted, plus one: 0 stands for "never".
 type Moment = u64;
-
-/// A read or write of this size during a request is more than the usual headers or a ping.
-const MOVED_BYTES_MIN: usize = 1000;
 
 /// The recorded activity of one connection.
 pub(super) struct ConnectionActivity {
@@ -34,8 +31,8 @@ pub(super) struct ConnectionActivity {
     head_since: AtomicU64,
     /// Since when the socket takes no more bytes.
     blocked_since: AtomicU64,
-    /// When bytes of a body were last read or written.
-    moved_at: AtomicU64,
+    /// Whether the next response is the last one.
+    retiring: AtomicBool,
     /// The tenant of the last request, and before that the peer's address.
     tenant: AtomicU64,
     /// Responses in progress. Each has the moment since when the client has been slow to take more,
@@ -43,28 +40,32 @@ pub(super) struct ConnectionActivity {
     responses: Mutex<Vec<Arc<AtomicU64>>>,
     /// Cancelled when the connection has to end after the requests in progress.
     ends: CancellationToken,
+    pub(super) slot: ConnectionSlot,
 }
 
 /// What a connection is used for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConnectionUse {
-    /// It has had no complete request for this time.
+    /// It has been open for this time, without a complete request.
+    Silent(Duration),
+    /// It has had no further request for this time.
     Idle(Duration),
     /// Its client has read nothing for this time.
     Stalled(Duration),
     /// It has a request in progress.
     Busy,
-    /// It ends after the requests in progress.
-    Ending,
+    /// It has no slot, and has been busy for at most this time without asking for one, for example
+    /// with a login.
+    Unidentified(Duration),
 }
 
 impl ConnectionUse {
     /// Returns the name in metrics.
     pub(super) fn name(self) -> &'static str {
         match self {
-            Self::Idle(_) => "idle",
+            Self::Silent(_) | Self::Idle(_) => "idle",
             Self::Stalled(_) => "stalled",
-            Self::Busy | Self::Ending => "busy",
+            Self::Busy | Self::Unidentified(_) => "busy",
         }
     }
 }
@@ -82,7 +83,7 @@ pub(super) enum TimeoutDecision {
 
 impl ConnectionActivity {
     /// Begins a connection that has to end when `ends` is cancelled.
-    pub(super) fn until(ends: CancellationToken) -> Self {
+    pub(super) fn until(ends: CancellationToken, slot: ConnectionSlot) -> Self {
         Self {
             accepted: Instant::now(),
             shared: AtomicBool::new(false),
@@ -91,10 +92,11 @@ impl ConnectionActivity {
             idle_since: AtomicU64::new(0),
             head_since: AtomicU64::new(0),
             blocked_since: AtomicU64::new(0),
-            moved_at: AtomicU64::new(0),
+            retiring: AtomicBool::new(false),
             tenant: AtomicU64::new(0),
             responses: Mutex::default(),
             ends,
+            slot,
         }
     }
 
@@ -148,25 +150,23 @@ impl ConnectionActivity {
         }
     }
 
-    /// Records the size of a read or write.
-    pub(super) fn moved(&self, bytes: usize) {
-        if bytes >= MOVED_BYTES_MIN && self.in_flight.load(Relaxed) > 0 {
-            self.moved_at.store(self.now(), Relaxed);
-        }
+    /// Ends the connection with its next response. That tells the client, which so loses no request.
+    pub(super) fn retire(&self) {
+        self.retiring.store(true, Relaxed);
     }
 
-    pub(super) fn has_moved_within(&self, time: Duration) -> bool {
-        let moved_at = self.moved_at.load(Relaxed);
-        moved_at != 0 && self.now().saturating_sub(moved_at) < milliseconds(time)
+    pub(super) fn is_retiring(&self) -> bool {
+        self.retiring.load(Relaxed)
     }
 
     pub(super) fn usage(&self) -> ConnectionUse {
         let since = |moment: Moment| Duration::from_millis(self.now().saturating_sub(moment));
         match (self.blocked_since.load(Relaxed), self.in_flight.load(Relaxed)) {
+            (0, 0) if !self.served.load(Relaxed) => ConnectionUse::Silent(since(0)),
             (0, 0) => ConnectionUse::Idle(since(self.idle_since.load(Relaxed))),
             (0, in_flight) => match self.streams_stalled_since(in_flight) {
-                0 if self.ends.is_cancelled() => ConnectionUse::Ending,
-                0 => ConnectionUse::Busy,
+                0 if self.slot.is_claimed() => ConnectionUse::Busy,
+                0 => ConnectionUse::Unidentified(since(self.idle_since.load(Relaxed))),
                 stalled => ConnectionUse::Stalled(since(stalled)),
             },
             (blocked, _) => ConnectionUse::Stalled(since(blocked)),
@@ -261,9 +261,11 @@ fn shortest(options: &ServerOptions) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::slots::ServerSlots;
 
     fn new() -> ConnectionActivity {
-        ConnectionActivity::until(CancellationToken::new())
+        let slot = ConnectionSlot::new(ServerSlots::new(&options()));
+        ConnectionActivity::until(CancellationToken::new(), slot)
     }
 
     fn options() -> ServerOptions {

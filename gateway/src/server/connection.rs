@@ -26,6 +26,7 @@ use super::{
     activity::{ConnectionActivity, TimeoutDecision},
     exchange::{InFlightRequest, MonitoredBody, serve_request},
     plain_io::PlainIo,
+    slots::{ConnectionSlot, ServerSlots},
     watched_io::WatchedIo,
 };
 use crate::{
@@ -56,6 +57,7 @@ pub(super) struct ConnectionHandler {
     gateway: Arc<Gateway>,
     tls: Option<Arc<TlsSource>>,
     options: ServerOptions,
+    slots: ServerSlots,
     http1: http1::Builder,
     http2: http2::Builder<TokioExecutor>,
     drain: CancellationToken,
@@ -72,6 +74,7 @@ impl ConnectionHandler {
             gateway,
             tls,
             options: options.clone(),
+            slots: ServerSlots::new(options),
             http1: http1(),
             http2: http2(options.write_progress),
             drain: CancellationToken::new(),
@@ -95,7 +98,8 @@ impl ConnectionHandler {
 
     /// Starts to record the activity of a connection.
     pub(super) fn begin(&self, peer: SocketAddr) -> Arc<ConnectionActivity> {
-        let activity = ConnectionActivity::until(self.drain.child_token());
+        let slot = ConnectionSlot::new(self.slots.clone());
+        let activity = ConnectionActivity::until(self.drain.child_token(), slot);
         activity.assign(FlowKey::of_address(peer.ip()));
         Arc::new(activity)
     }

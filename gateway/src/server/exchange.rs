@@ -3,7 +3,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -12,16 +12,18 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, Version, header::CONNECTION};
 use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
 use zot_auth::ClientPeer;
 use zot_contract::BoxError;
+use zot_runtime::fairness::{QueueFull, RequestFlow};
 
-use super::activity::ConnectionActivity;
+use super::{activity::ConnectionActivity, slots::ExtraRequest};
 use crate::{
     guarded_bytes::guarded,
-    http::{Gateway, Health, LoggedBody},
+    http::{ConnectionAdmission, Gateway, Health, LoggedBody},
     zero_copy_queue::ZeroCopyQueue,
 };
 
@@ -39,10 +41,10 @@ pub(super) async fn serve_request(
     let version = request.version();
     let request =
         request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
-    let assign = |tenant| exchange.0.assign(tenant);
-    let mut response = gateway.respond(peer, outlet, &assign, request).await;
-    if response.status() == StatusCode::SERVICE_UNAVAILABLE
-        && is_better_elsewhere(gateway.health(), exchange.0.accepted())
+    let mut response = gateway.respond(peer, outlet, &exchange, request).await;
+    if exchange.0.is_retiring()
+        || response.status() == StatusCode::SERVICE_UNAVAILABLE
+            && is_better_elsewhere(gateway.health(), exchange.0.accepted())
     {
         exchange.0.end();
         if version < Version::HTTP_2 {
@@ -62,12 +64,27 @@ fn is_better_elsewhere(health: &Health, accepted: Instant) -> bool {
 }
 
 /// Marks the connection as busy while it lives.
-pub(super) struct InFlightRequest(Arc<ConnectionActivity>);
+pub(super) struct InFlightRequest(Arc<ConnectionActivity>, OnceLock<Box<ExtraRequest>>);
 
 impl InFlightRequest {
     pub(super) fn begin(activity: &Arc<ConnectionActivity>) -> Self {
         activity.began();
-        Self(Arc::clone(activity))
+        Self(Arc::clone(activity), OnceLock::new())
+    }
+}
+
+impl ConnectionAdmission for InFlightRequest {
+    fn admit(&self, is_exempt: bool) -> Option<BoxFuture<'_, Result<(), QueueFull>>> {
+        let (Self(activity, extra), flow) = (self, RequestFlow::current());
+        activity.assign(flow.tenant);
+        if is_exempt || activity.slot.try_acquire(flow) || extra.get().is_some() {
+            return None;
+        }
+        Some(Box::pin(async move {
+            let admitted = activity.slot.acquire(flow).await.inspect_err(|_| activity.retire())?;
+            extra.get_or_init(|| Box::new(admitted));
+            Ok(())
+        }))
     }
 }
 

@@ -7,16 +7,15 @@ mod eviction;
 mod exchange;
 mod options;
 mod plain_io;
+mod slots;
 mod watched_io;
 
 use std::{io, net::SocketAddr, os::fd::AsFd as _, sync::Arc, time::Duration};
 
-use futures::FutureExt as _;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{OwnedSemaphorePermit, Semaphore},
-    task::unconstrained,
-    time::{Instant, timeout},
+    time::{Instant, timeout, timeout_at},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use zot_runtime::{listening, tls::TlsSource};
@@ -29,7 +28,7 @@ pub use self::options::ServerOptions;
 
 /// The pause before the next attempt to accept if the system is out of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The pause between attempts to make room for a connection.
+/// The pause between rounds of eviction.
 const EVICTION_PAUSE: Duration = Duration::from_millis(50);
 /// The most connections with send queues as long as the kernel likes.
 const UNLIMITED_QUEUES_MAX: usize = 128;
@@ -39,11 +38,11 @@ pub struct HttpServer {
     listener: TcpListener,
     address: SocketAddr,
     connections: Arc<ConnectionHandler>,
-    slots: Arc<Semaphore>,
+    /// A permit for each open connection, with or without a slot.
+    sockets: Arc<Semaphore>,
     connections_max: usize,
     open: Arc<OpenConnections>,
-    /// Since when connections wait in the backlog because all slots are taken.
-    crowded_since: Option<Instant>,
+    next_eviction: Instant,
     drain_timeout: Duration,
 }
 
@@ -81,14 +80,15 @@ impl HttpServer {
             .and_then(|socket| socket.listen(listening::BACKLOG))
             .map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
+        let sockets = options.connections_max.saturating_add(options.extra_connections_max);
         Ok(Self {
             listener,
             address,
             connections: Arc::new(ConnectionHandler::new(gateway, tls, options)),
-            slots: Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS))),
+            sockets: Arc::new(Semaphore::new(sockets.min(Semaphore::MAX_PERMITS))),
             connections_max: options.connections_max,
             open: Arc::default(),
-            crowded_since: None,
+            next_eviction: Instant::now(),
             drain_timeout: options.drain_timeout,
         })
     }
@@ -102,7 +102,8 @@ impl HttpServer {
     /// timeout; the rest is cut.
     pub async fn serve(mut self, stop: CancellationToken) -> DrainResult {
         let (tasks, mut number) = (TaskTracker::new(), 0);
-        while let Some(Some((stream, peer, slot))) = stop.run_until_cancelled(self.accept()).await {
+        while let Some(Some((stream, peer, socket))) = stop.run_until_cancelled(self.accept()).await
+        {
             let connections = Arc::clone(&self.connections);
             if self.open.count() >= UNLIMITED_QUEUES_MAX {
                 zot_os::current().limit_unsent_bytes(stream.as_fd());
@@ -110,7 +111,7 @@ impl HttpServer {
             let (activity, tracked) = (connections.begin(peer), tasks.token());
             self.open.spawn(number, Arc::clone(&activity), async move {
                 connections.serve(stream, peer, activity).await;
-                drop((slot, tracked));
+                drop((socket, tracked));
             });
             number += 1;
         }
@@ -119,36 +120,30 @@ impl HttpServer {
         drain(&self.connections, &tasks, self.drain_timeout).await
     }
 
-    /// Accepts the next connection, and makes room for it. Returns `None` only if the server is gone.
+    /// Accepts the next connection, and meanwhile evicts connections if there are more than slots.
+    /// Returns `None` only if the server is gone.
     async fn accept(&mut self) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
-        let waiting = self.crowded_since.and_then(|_| unconstrained(self.next()).now_or_never());
-        let (stream, peer) = match waiting {
-            Some(waiting) => waiting,
-            None => {
-                self.crowded_since = None;
-                self.next().await
+        while self.open.count() > self.connections_max {
+            if Instant::now() >= self.next_eviction {
+                self.open.make_room(self.connections_max, self.sockets.available_permits() == 0);
+                self.next_eviction = Instant::now() + EVICTION_PAUSE;
             }
-        };
-        loop {
-            // Evicted connections no longer count, and release their slots soon.
-            if self.open.count() >= self.connections_max {
-                self.open.make_room(self.crowded_since.get_or_insert_with(Instant::now).elapsed());
-            }
-            if let Ok(slot) = timeout(EVICTION_PAUSE, Arc::clone(&self.slots).acquire_owned()).await
-            {
-                return Some((stream, peer, slot.ok()?));
+            if let Ok(accepted) = timeout_at(self.next_eviction, self.next()).await {
+                return accepted;
             }
         }
+        self.next().await
     }
 
-    async fn next(&self) -> (TcpStream, SocketAddr) {
+    async fn next(&self) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+        let socket = Arc::clone(&self.sockets).acquire_owned().await.ok()?;
         loop {
             match self.listener.accept().await {
                 Ok((stream, mut peer)) => {
                     // A socket for both families shows IPv4 addresses in the form of IPv6, which
                     // logs and rules would not recognise.
                     peer.set_ip(peer.ip().to_canonical());
-                    return (stream, peer);
+                    return Some((stream, peer, socket));
                 }
                 Err(error) if is_of_one_connection(&error) => {}
                 Err(error) => {

@@ -45,9 +45,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WatchedIo<S> {
 impl<S> WatchedIo<S> {
     fn record_write(&self, wrote: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.activity.wrote(wrote.is_pending());
-        if let Poll::Ready(Ok(bytes)) = wrote {
-            self.activity.moved(bytes);
-        }
         wrote
     }
 }
@@ -68,7 +65,6 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedIo<S> {
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
             self.activity.received();
-            self.activity.moved(buffer.filled().len() - before);
         }
         read
     }

@@ -276,7 +276,8 @@ async fn open_turn(
         let is_alone = !must_share(slots, source.flow);
         let end = if is_alone { missing.end } else { missing.end.min(missing.start + turn_bytes) };
         let range = ByteRange::new(missing.start, end - 1);
-        let range = range.ok_or_else(|| RegistryError::internal("a complete download was resumed"))?;
+        let range =
+            range.ok_or_else(|| RegistryError::internal("a complete download was resumed"))?;
         tokio::select! {
             biased;
             opened = source.open(range) => return Ok((opened?, end)),

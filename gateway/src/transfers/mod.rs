@@ -57,7 +57,10 @@ impl TransferLimits {
             slow_downloads: shared("slow_downloads", downloads_max / 2),
             buffers: shared("download_buffers", downloads_max),
             uploads: shared("uploads", uploads_max),
-            upload_windows: shared("upload_windows", with_reserve(uploads_max.max(UPLOAD_WINDOWS_MIN))),
+            upload_windows: shared(
+                "upload_windows",
+                with_reserve(uploads_max.max(UPLOAD_WINDOWS_MIN)),
+            ),
         }
     }
 }

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use tokio::time::{sleep, timeout};
 use zot_contract::{
-    BlobBody, BlobStream, CallContext, DigestCheck, MemoryRegistry, Registry, RegistryCall, RegistryError, RegistryGate, Result, suite::body,
+    BlobBody, BlobStream, CallContext, DigestCheck, MemoryRegistry, Registry, RegistryCall,
+    RegistryError, RegistryGate, Result, suite::body,
 };
 use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_runtime::fairness::{FlowKey, RequestFlow};
@@ -25,7 +26,13 @@ impl RegistryGate for SlowRegistry {
         Ok(&*self.0)
     }
 
-    async fn read_blob(&self, cx: &CallContext, repository: &RepositoryName, digest: &Digest, range: Option<ByteRange>) -> Result<BlobBody> {
+    async fn read_blob(
+        &self,
+        cx: &CallContext,
+        repository: &RepositoryName,
+        digest: &Digest,
+        range: Option<ByteRange>,
+    ) -> Result<BlobBody> {
         let [opening, first_piece] = self.1;
         sleep(opening).await;
         let BlobBody { size, stream } = self.0.read_blob(cx, repository, digest, range).await?;
@@ -66,7 +73,12 @@ impl StoredBlob {
         self.start(tenant, Some(opened), check)
     }
 
-    fn start(&self, tenant: &str, opened: Option<BlobStream>, check: Option<Arc<DigestCheck>>) -> BlobDownload {
+    fn start(
+        &self,
+        tenant: &str,
+        opened: Option<BlobStream>,
+        check: Option<Arc<DigestCheck>>,
+    ) -> BlobDownload {
         let source = BlobSource {
             limits: Arc::clone(&self.limits),
             flow: RequestFlow::of_tenant(FlowKey::of_identity(tenant)),
@@ -129,7 +141,8 @@ async fn downloads_from_a_slow_source_complete_and_leave_slots_for_others() {
         let registry = Arc::new(SlowRegistry(Arc::clone(&blob.registry), delays));
         let slow = StoredBlob { registry, ..blob.clone() };
         let count = |bytes, frame: Bytes| async move { Ok(bytes + frame.len() as u64) };
-        let waiting = [(); 12].map(|()| tokio::spawn(slow.start("a", None, None).try_fold(0, count)));
+        let waiting =
+            [(); 12].map(|()| tokio::spawn(slow.start("a", None, None).try_fold(0, count)));
         sleep(MINUTE / 2).await;
         let other = timeout(MINUTE / 3, read(blob.download("a").await, Duration::ZERO)).await;
         assert!(other.unwrap().unwrap() == blob.bytes);

@@ -43,8 +43,10 @@ pub(crate) async fn get(
         FetchedBlob::Here(blob) => blob,
         other => return redirect(other, digest),
     };
-    let mut response =
-        response(StatusCode::OK, RequestedBlob::new(call, repository, digest).full_body(blob, check)?);
+    let mut response = response(
+        StatusCode::OK,
+        RequestedBlob::new(call, repository, digest).full_body(blob, check)?,
+    );
     describe_blob(response.headers_mut(), digest, OCTET_STREAM);
     // The server would add it, but over HTTP/2 not for an empty blob.
     response.headers_mut().insert(header::CONTENT_LENGTH, size.into());

@@ -82,8 +82,10 @@ pub(crate) async fn get_blob(
     {
         url = format!("{url}?{SIGNATURE}={}", signature.reveal());
     }
-    let mut response =
-        response(StatusCode::OK, RequestedBlob::new(call, repository, digest).full_body(blob, check)?);
+    let mut response = response(
+        StatusCode::OK,
+        RequestedBlob::new(call, repository, digest).full_body(blob, check)?,
+    );
     let headers = response.headers_mut();
     describe_blob(headers, digest, OCTET_STREAM);
     headers.insert(header::CONTENT_LENGTH, size.into());

@@ -195,8 +195,8 @@ impl BrowserRequest<'_> {
         let (blob, check) =
             DigestCheck::observe(digest, self.finder.search.open_file(repository, digest)).await;
         let blob @ BlobBody { size, .. } = blob?;
-        let body =
-            RequestedBlob { call: self.call, cx: &cx, repository, digest }.full_body(blob, check)?;
+        let body = RequestedBlob { call: self.call, cx: &cx, repository, digest }
+            .full_body(blob, check)?;
         let mut response = response(StatusCode::OK, body);
         let name = file.name.rsplit('/').next().unwrap_or(&file.name);
         let saved = format!("attachment; filename*=UTF-8''{}", encode_query(name));

@@ -132,7 +132,11 @@ impl RequestBody {
 
     /// Counts the bytes that an HTTP/2 client can send ahead towards the current tenant, until the
     /// body is admitted.
-    pub(crate) fn reserve_window(&mut self, limits: &TransferLimits, version: Version) -> Result<(), QueueFull> {
+    pub(crate) fn reserve_window(
+        &mut self,
+        limits: &TransferLimits,
+        version: Version,
+    ) -> Result<(), QueueFull> {
         let is_small = self.ended || self.expected.is_some_and(|it| it <= SMALL_BYTES_MAX as u64);
         if version == Version::HTTP_2 && !is_small {
             let window = limits.upload_windows.try_acquire_for(RequestFlow::current(), 1);

@@ -2,13 +2,20 @@
 
 pub(super) mod consumers;
 
-use axum::http::Method;
+use axum::http::{Method, request::Parts};
+use futures::future::BoxFuture;
 use zot_auth::Identity;
 use zot_config::http::TenantWeights;
 use zot_projects::split_robot_login;
-use zot_runtime::fairness::{FlowClass, FlowKey, RequestFlow};
+use zot_runtime::fairness::{FlowClass, FlowKey, QueueFull, RequestFlow};
 
 use super::route::Route;
+
+/// The server's limit on connections, as a request sees it.
+pub(crate) trait ConnectionAdmission: Sync {
+    /// Counts the connection towards the current tenant. Returns a future if the request has to wait.
+    fn admit(&self, is_exempt: bool) -> Option<BoxFuture<'_, Result<(), QueueFull>>>;
+}
 
 /// The client of a request, as far as it is verified.
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +62,15 @@ impl RequestTenant {
 
     fn project<'n>(&self, login: &'n str) -> Option<&'n str> {
         split_robot_login(login).filter(|_| self.is_robot).map(|(project, _)| project)
+    }
+}
+
+/// Returns whether a request is a probe or comes from `zot doctor`.
+pub(super) fn is_health_check(route: &Route, head: &Parts) -> bool {
+    match route {
+        Route::Live | Route::Ready | Route::Started => true,
+        Route::Api(_) => head.uri.path() == "/zot/api/v1/admin/doctor",
+        _ => false,
     }
 }
 

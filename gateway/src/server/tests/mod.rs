@@ -1,5 +1,6 @@
 //! Tests of the server loop from outside: addresses, waits, timeouts and the end.
 
+mod crowded;
 mod drain;
 mod expect;
 mod held;

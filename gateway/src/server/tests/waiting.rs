@@ -264,21 +264,3 @@ async fn a_response_that_takes_long_to_make_is_waited_for() {
     })
     .await;
 }
-
-#[tokio::test]
-async fn connections_beyond_the_limit_wait_for_their_turn() {
-    let mut setup = SandboxSettings::default();
-    setup.server.connections_max = 1;
-    let sandbox = GatewaySandbox::with(setup).await;
-    let mut first = RawHttpConnection::connect(sandbox.address).await;
-    // An idle connection would be evicted.
-    first.send("PUT /v2/a/manifests/v1 HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n").await;
-    first.send("Content-Type: application/vnd.oci.image.manifest.v1+json\r\n").await;
-    first.send("Expect: 100-continue\r\n\r\n").await;
-    assert!(first.read_head().await.contains("100 continue"));
-    let mut second = RawHttpConnection::connect(sandbox.address).await;
-    second.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n").await;
-    assert!(tokio::time::timeout(SHORT, second.read_head()).await.is_err());
-    drop(first);
-    assert!(second.read_until("ok").await.contains("200"));
-}

@@ -17,8 +17,8 @@ section! {
         /// Maximum entries in one result page of tags or repositories, at most 10,000; a larger `n`
         /// is served in pages of this size.
         "pageEntriesMax" => page_entries_max: usize = PAGE_ENTRIES_MAX;
-        /// Maximum number of open connections; a further one replaces an unused one of the
-        /// largest tenant.
+        /// Number of connections that are served at a time; a further one replaces an unused one,
+        /// or waits.
         "connectionsMax" => connections_max: usize = 8192;
         /// Maximum number of downloads that have buffers at a time; further ones take turns.
         "downloadsMax" => downloads_max: usize = 256;
