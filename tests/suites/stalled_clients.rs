@@ -25,6 +25,7 @@ const DOWNLOADS_MAX: u64 = 8;
 const STALLED_DOWNLOADS: u64 = 200;
 /// The budget of `docs/design/connections-and-buffers.md`, and room for the allocator.
 const GROWTH_BYTES_MAX: u64 = DOWNLOADS_MAX * 2 * MIB + STALLED_DOWNLOADS * MIB / 5 + 24 * MIB;
+const UPLOADS_MAX: u64 = 4;
 const CONNECTIONS_MAX: usize = 40;
 /// The header with which a trusted proxy names the tenant that behaves.
 const QUIET: (&str, &str) = ("x-forwarded-for", "192.0.2.1");
@@ -71,17 +72,45 @@ async fn stall_downloads(connect: impl Fn() -> Client, peak_bytes: impl Fn() -> 
     assert!(growth <= GROWTH_BYTES_MAX);
 }
 
-async fn stall_downloads_over_tls(shape: Shape) {
+/// Sends many more uploads at once than there are permits.
+async fn crowd_uploads(client: Client, is_http2: bool, peak_bytes: impl Fn() -> u64) {
+    // The budget of `docs/design/connections-and-buffers.md`.
+    let (count, bytes_each) = if is_http2 { (24, 3 * MIB / 2) } else { (40, MIB / 2) };
+    let (client, blob) = (client.patient(), bytes::Bytes::from(bytes(1, 3 << 20)));
+    client.push_blob("app", &blob).await;
+    let before = peak_bytes();
+    join_all((0..count).map(async |_| {
+        wait::until("the upload is stored", async || {
+            let upload = client.start_upload("app").await;
+            let body = futures::stream::iter([Ok(blob.clone())]);
+            let reply = client.patch(&upload).stream(body).await;
+            // A stall of the machine makes a node count as dead, or a client as slow.
+            reply.status != 503 && reply.status != 408 && reply.expect(202).status == 202
+        })
+        .await;
+    }))
+    .await;
+    let growth = peak_bytes().saturating_sub(before);
+    print_note(&format!("{count} uploads took {} MiB", growth / MIB));
+    assert!(growth <= UPLOADS_MAX * 2 * MIB + count * bytes_each + 24 * MIB);
+}
+
+/// Runs a test over HTTP/1.1 and then over HTTP/2. It gets a way to connect, whether that is
+/// HTTP/2, and the peak memory of the largest process.
+async fn over_tls(
+    shape: Shape,
+    settings: Vec<(&'static str, Value)>,
+    test: impl AsyncFn(&dyn Fn() -> Client, bool, &dyn Fn() -> u64),
+) {
     let (authority, directory) = (tls::authority(), tempfile::tempdir().unwrap());
     tls::install(directory.path(), &tls::issue(&authority, "127.0.0.1"));
     let [cert, key] = ["cert.pem", "key.pem"].map(|name| directory.path().join(name));
     let files = ("/http/tls", json!({"cert": cert, "key": key}));
-    let (settings, trust) =
-        (download_settings().into_iter().chain([files]), tls::trust(&authority));
+    let (settings, trust) = (settings.into_iter().chain([files]), tls::trust(&authority));
     let in_both_protocols = async |url: String, peak_bytes: &dyn Fn() -> u64| {
         for http2 in [false, true] {
             let connect = || Client::https(&url, &tls::Trust { http2, ..trust.clone() });
-            stall_downloads(connect, peak_bytes).await;
+            test(&connect, http2, peak_bytes).await;
         }
     };
     if shape == Shape::AllInOne {
@@ -93,6 +122,22 @@ async fn stall_downloads_over_tls(shape: Shape) {
         let cluster = builder.sized(1, 1).https(trust.clone()).start().await;
         in_both_protocols(cluster.gateways()[0].url(), &|| cluster.memory_peak_bytes()).await;
     }
+}
+
+async fn crowd_uploads_over_tls(shape: Shape) {
+    let settings = vec![("/http/limits/uploadsMax", UPLOADS_MAX.into())];
+    over_tls(shape, settings, async |connect, is_http2, peak| {
+        crowd_uploads(connect(), is_http2, peak).await
+    })
+    .await;
+}
+in_each_shape!(uploads_over_tls_stay_within_the_budget, crowd_uploads_over_tls);
+
+async fn stall_downloads_over_tls(shape: Shape) {
+    over_tls(shape, download_settings(), async |connect, _, peak| {
+        stall_downloads(connect, peak).await
+    })
+    .await;
 }
 in_each_shape!(downloads_over_tls_stay_within_the_budget, stall_downloads_over_tls);
 
@@ -135,8 +180,8 @@ async fn evict_connections(registry: Registry) {
     let digest = transfers::push(&registry.client(), "app", 1, 8).await;
     let download = format!("GET /v2/app/blobs/{digest} HTTP/1.1\r\nHost: r\r\n\r\n");
     for text in ["", "GET /v2/ HTTP/1.1\r\nHost: r\r\n\r\n", &download] {
-        // All have the proxy's address. After a long stall of the machine, the last resort may
-        // take an idle connection of anybody.
+        // All have the proxy's address. After a long stall of the machine, a small tenant loses an
+        // idle connection too.
         wait::until("a probe gets in, and the quiet tenant keeps its connection", async || {
             let ping =
                 format!("GET /livez HTTP/1.1\r\nHost: r\r\n{}: {}\r\n\r\n", QUIET.0, QUIET.1);
@@ -148,7 +193,11 @@ async fn evict_connections(registry: Registry) {
             };
             let mut quiet = hold(address, "").await;
             let was_served = is_served(&mut quiet).await;
-            let _noisy = join_all((0..CONNECTIONS_MAX + 4).map(|_| hold(address, text))).await;
+            let noisy = join_all((0..CONNECTIONS_MAX + 8).map(|_| hold(address, text))).await;
+            // The last downloads begin only when earlier ones are evicted.
+            for stream in noisy.iter().filter(|_| !text.is_empty()) {
+                timeout(wait::PATIENCE, stream.readable()).await.unwrap().unwrap();
+            }
             was_served
                 && is_served(&mut hold(address, "").await).await
                 && is_served(&mut quiet).await
@@ -158,13 +207,49 @@ async fn evict_connections(registry: Registry) {
 }
 
 in_both_shapes!(
-    silent_idle_and_stalled_connections_of_the_largest_tenant_are_evicted,
+    silent_idle_and_stalled_connections_of_the_largest_tenant_keep_nobody_out,
     |settings| settings
         .set("/http/limits/connectionsMax", CONNECTIONS_MAX)
         .set("/http/limits/headerReadTimeout", "1h")
         .set("/http/limits/keepAliveTimeout", "1h")
         .set("/http/trustedProxies", "127.0.0.1"),
     evict_connections
+);
+
+async fn crowd_connections(registry: Registry) {
+    let head = "PUT /v2/app/manifests/v1 HTTP/1.1\r\nHost: r\r\nContent-Length: 2\r\n\
+        Content-Type: application/vnd.oci.image.manifest.v1+json\r\nExpect: 100-continue\r\n\r\n";
+    let mut noisy = Vec::new();
+    for number in 0..2 * CONNECTIONS_MAX {
+        let mut wire = Wire::open(&registry).await;
+        wire.send(head).await;
+        if number < CONNECTIONS_MAX {
+            assert_eq!(status(&wire.read_until("\r\n\r\n").await), 100);
+        }
+        noisy.push(wire);
+    }
+    let connect = || Client::new(&format!("http://{}", registry.process_address())).patient();
+    connect().get("/livez").await.expect(200);
+    connect().get("/v2/_catalog").header(QUIET.0, QUIET.1).await.expect(200);
+    join_all(noisy.into_iter().enumerate().map(async |(number, mut wire)| {
+        if number >= CONNECTIONS_MAX {
+            assert_eq!(status(&wire.read_until("\r\n\r\n").await), 100);
+        }
+        wire.send("{}").await;
+        // The manifest is invalid, unless a stall of the machine makes a node count as dead.
+        let ended = status(&wire.read_until("\r\n\r\n").await);
+        assert!(ended == 400 || ended == 503 && registry.shape() == Shape::Cluster, "{ended}");
+    }))
+    .await;
+}
+
+in_both_shapes!(
+    a_tenant_with_too_many_busy_connections_loses_no_request_and_delays_nobody,
+    |settings| settings
+        .set("/http/limits/connectionsMax", CONNECTIONS_MAX)
+        .set("/http/readTimeout", "1h")
+        .set("/http/trustedProxies", "127.0.0.1"),
+    crowd_connections
 );
 
 in_both_shapes!(
