@@ -26,6 +26,7 @@ use super::{
     activity::{ConnectionActivity, TimeoutDecision},
     exchange::{InFlightRequest, MonitoredBody, serve_request},
     plain_io::PlainIo,
+    slots::{ConnectionSlot, ServerSlots},
     watched_io::WatchedIo,
 };
 use crate::{
@@ -39,9 +40,10 @@ const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Uploads arrive in pieces of at most this size.
 const BUFFER_BYTES_MAX: usize = 256 * 1024;
 /// The maximum number of bytes that a client may send ahead on one HTTP/2 stream, and on all
-/// streams of a connection together. Seven uploads can wait for a slot without blocking an eighth.
+/// streams of a connection together. Bodies that wait must not block those that are read, so
+/// `upload_windows` bounds their memory instead.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX * STREAM_WINDOW_BYTES;
 /// The largest HTTP/2 frame. Larger frames have less overhead; smaller ones let streams take turns.
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
 /// The maximum number of concurrent requests on one HTTP/2 connection.
@@ -55,6 +57,7 @@ pub(super) struct ConnectionHandler {
     gateway: Arc<Gateway>,
     tls: Option<Arc<TlsSource>>,
     options: ServerOptions,
+    slots: ServerSlots,
     http1: http1::Builder,
     http2: http2::Builder<TokioExecutor>,
     drain: CancellationToken,
@@ -71,6 +74,7 @@ impl ConnectionHandler {
             gateway,
             tls,
             options: options.clone(),
+            slots: ServerSlots::new(options),
             http1: http1(),
             http2: http2(options.write_progress),
             drain: CancellationToken::new(),
@@ -94,7 +98,8 @@ impl ConnectionHandler {
 
     /// Starts to record the activity of a connection.
     pub(super) fn begin(&self, peer: SocketAddr) -> Arc<ConnectionActivity> {
-        let activity = ConnectionActivity::until(self.drain.child_token());
+        let slot = ConnectionSlot::new(self.slots.clone());
+        let activity = ConnectionActivity::until(self.drain.child_token(), slot);
         activity.assign(FlowKey::of_address(peer.ip()));
         Arc::new(activity)
     }

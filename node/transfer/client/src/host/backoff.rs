@@ -198,6 +198,7 @@ mod tests {
                 repository,
                 what: String::new(),
                 from: 0,
+                last: None,
                 deadlines,
                 cache_chain: &cache_chain,
             }

@@ -65,6 +65,7 @@ mod tests {
                 repository: "app",
                 what: what.to_owned(),
                 from: 0,
+                last: None,
                 deadlines,
                 cache_chain: &cache_chain,
             }
