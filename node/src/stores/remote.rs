@@ -215,7 +215,7 @@ pub(super) async fn downgrade(
     let bucket = open_bucket(store).await?;
     let records = zot_image_use::records_with_new_actions(&*metadata).await?.join(", ");
     if !records.is_empty() {
-        return Err(format!("earlier releases cannot read `reportUse` and `viewWorkloads`: start the registry, and remove them from {records}").into());
+        return Err(format!("earlier releases cannot read {records}: start the registry, and change the description of each, which stores it in a compatible form").into());
     }
     let lowering = async { Ok(lower_format(&*metadata).await?) };
     writers::exclusively(config, store, &bucket, lowering.boxed()).await

@@ -8,6 +8,7 @@ use zot_contract::{OperationId, RegistryError, Result};
 use crate::{
     change::ProjectChange,
     entry::RecordInfo,
+    later_actions,
     robot::{RobotAccount, RobotSecret},
     time::UtcTime,
 };
@@ -54,7 +55,7 @@ pub(crate) struct RobotUseRow {
     pub(crate) time: UtcTime,
 }
 
-/// The row of a project, a role or a robot.
+/// The row of a project, a role or a robot. Only its own methods read and write its stored form.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RecordRow {
@@ -123,7 +124,7 @@ impl RecordKey {
             };
             return Ok((deletion, RecordInfo::default()));
         };
-        let RecordRow { info, spec, secrets } = decode(&key, value)?;
+        let RecordRow { info, spec, secrets } = RecordRow::decode(&key, value)?;
         let change = match self {
             Self::Project(_) => serde_json::from_value(spec).map(ProjectChange::PutProject),
             Self::Role(_) => serde_json::from_value(spec).map(ProjectChange::PutRole),
@@ -137,6 +138,18 @@ impl RecordKey {
 }
 
 impl RecordRow {
+    pub(crate) fn decode(key: &str, value: &[u8]) -> Result<Self> {
+        let mut row = decode(key, value)?;
+        later_actions::reveal(&mut row);
+        serde_json::from_value(row).map_err(|error| unreadable(key, &error))
+    }
+
+    pub(crate) fn encode(&self) -> Result<Bytes> {
+        let mut row = serde_json::to_value(self).map_err(RegistryError::internal)?;
+        later_actions::hide(&mut row);
+        encode(&row)
+    }
+
     /// The row that a change writes; nothing for a deletion.
     pub(crate) fn of(change: &ProjectChange, info: RecordInfo) -> Result<Option<Self>> {
         let row = |spec| Self { info, spec, secrets: Vec::new() };

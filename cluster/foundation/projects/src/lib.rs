@@ -15,6 +15,7 @@ mod error;
 mod follow;
 mod immutable_tags;
 mod kept_quotas;
+mod later_actions;
 mod layout;
 mod load;
 mod marker_comparison;

@@ -100,7 +100,7 @@ fn record_write(
     let Some(record) = RecordRow::of(change, info)? else {
         return Ok(ProjectRowWrite::delete(row));
     };
-    let value = encode(&record)?;
+    let value = record.encode()?;
     if value.len() > PROJECT_ROW_BYTES_MAX {
         return Err(ProjectWriteError::TooLarge(format!(
             "{} would have {} bytes, the limit is {PROJECT_ROW_BYTES_MAX}: remove some of its entries",

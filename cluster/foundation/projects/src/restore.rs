@@ -21,7 +21,7 @@ use crate::{
     audit::audit_rows,
     change::{AuditEntry, ChangeAuthor},
     layout::{
-        HEAD, JOURNAL, JournalPosition, RECORDS, RecordKey, RecordRow, audit_prefix, decode, encode,
+        HEAD, JOURNAL, JournalPosition, RECORDS, RecordKey, RecordRow, audit_prefix, decode,
     },
     plan::TRANSACTION_RECORDS_MAX,
     robot::split_robot_login,
@@ -80,7 +80,7 @@ pub async fn restore_projects(
             revision = revision.max(decode::<JournalPosition>(HEAD, &row.value)?.revision);
         } else if row.key.starts_with(RECORDS) {
             let (key, record) =
-                (RecordKey::parse(&row.key)?, decode::<RecordRow>(&row.key, &row.value)?);
+                (RecordKey::parse(&row.key)?, RecordRow::decode(&row.key, &row.value)?);
             key.clone().change(Some(&row.value))?;
             // A backup of a database may have records that are newer than its head.
             revision = revision.max(record.info.revision);
@@ -137,7 +137,7 @@ impl<'a> RecordComparison<'a> {
         let mut stored = BackedUpRecords::new();
         for (key, value) in keys.into_iter().zip(values) {
             let Some(value) = value else { continue };
-            let record: RecordRow = decode(&key.row(), &value)?;
+            let record = RecordRow::decode(&key.row(), &value)?;
             let is_original = |it: &RecordRow| {
                 !it.info.is_placeholder && it.info.created_at == record.info.created_at
             };
@@ -229,7 +229,7 @@ impl<'a> RecordComparison<'a> {
                     AuditEntry::new(project, "robot.restore", name, detail)
                 }
             };
-            missing.push((ProjectRow { key: key.row(), value: encode(&record)? }, entry));
+            missing.push((ProjectRow { key: key.row(), value: record.encode()? }, entry));
         }
         Ok(missing)
     }

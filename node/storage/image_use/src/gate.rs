@@ -4,8 +4,8 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use zot_contract::{
     CallContext, ListPage, ManifestCollisionPolicy, NAMED_WORKLOADS_MAX, PAGE_ENTRIES_MAX,
-    PageRequest, ProjectRowWrite, Registry, RegistryCall, RegistryError, RegistryGate, Result,
-    UseReport, UseSource, UsedImage, UserName,
+    PageRequest, Registry, RegistryCall, RegistryError, RegistryGate, Result,
+    UseReport, UseSource, UsedImage,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
@@ -14,7 +14,7 @@ use zot_storage::{
     tables::{ImageUseTable, rows::ImageUseRow},
 };
 
-use crate::{UseTracker, grants::has_new_action, tally::UseTally};
+use crate::{UseTracker, tally::UseTally};
 
 /// When to retry a deletion for which another site did not respond.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -169,17 +169,5 @@ impl RegistryGate for UsedImageGate {
     ) -> Result<()> {
         self.tracker.check_deletion(cx, repository, &(*digest).into()).await?;
         self.registry.delete_blob(cx, repository, digest).await
-    }
-
-    async fn write_project_rows(
-        &self,
-        cx: &CallContext,
-        keeper: &UserName,
-        writes: &[ProjectRowWrite],
-    ) -> Result<bool> {
-        if writes.iter().any(|write| write.value.as_deref().is_some_and(has_new_action)) {
-            self.tracker.require_format().await?;
-        }
-        self.registry.write_project_rows(cx, keeper, writes).await
     }
 }

@@ -1,5 +1,5 @@
-//! The actions for images in use in stored projects, roles and robots. An earlier release cannot parse
-//! such a record, and then serves no request.
+//! Finds the roles and robots that the first builds with images in use have stored. They have the new
+//! actions in their `spec`, where an earlier release cannot parse them.
 
 use zot_ports::{Result, metadata::MetadataStore};
 use zot_storage::tables::ProjectTable;
@@ -8,8 +8,8 @@ use crate::LARGE_ROWS;
 
 const RECORDS: &str = "record/";
 
-pub(crate) fn has_new_action(json: &[u8]) -> bool {
-    let json = String::from_utf8_lossy(json);
+fn has_new_action(json: &[u8]) -> bool {
+    let json = serde_json::from_slice::<serde_json::Value>(json).unwrap_or_default()["spec"].to_string();
     json.contains("\"reportUse\"") || json.contains("\"viewWorkloads\"")
 }
 

@@ -12,7 +12,7 @@
 //! | `sites.rs` | the use at other replication sites |
 //! | `gate.rs` | serves the calls, and refuses deletions |
 //! | `backup.rs` | the rows in backups |
-//! | `grants.rs` | keeps the new actions from earlier releases |
+//! | `grants.rs` | finds grants that prevent a downgrade |
 
 mod approval;
 mod backup;

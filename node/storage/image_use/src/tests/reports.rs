@@ -4,8 +4,8 @@ use std::{mem::take, sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 use zot_contract::{
-    PageRequest, ProjectRowCondition, ProjectRowWrite, RegistryError, ReportStep, ReportedImage,
-    UseReport, UserName,
+    PageRequest, RegistryError, ReportStep, ReportedImage,
+    UseReport,
     suite::{SuiteClient, content},
 };
 use zot_ports::{Error, metadata::RawValue};
@@ -117,7 +117,7 @@ async fn queries_count_each_workload_once_and_end_with_the_scope_or_the_source()
 }
 
 #[tokio::test(start_paused = true)]
-async fn reports_and_their_grants_need_the_new_format_which_a_downgrade_undoes() {
+async fn reports_need_the_new_format_which_a_downgrade_undoes() {
     let node = TestNode::start().await;
     let older = ProjectWriteCheck::new(|| Err(Error::OlderMember { member: "node2".to_owned() }));
     let mixed = UseTracker::new(Box::new(node.engine.clone()), Default::default(), Some(older));
@@ -127,22 +127,16 @@ async fn reports_and_their_grants_need_the_new_format_which_a_downgrade_undoes()
         let refused = mixed.report_use(cx, &UseReport { step, ticket: 0, ..listing("prod") }).await;
         assert!(matches!(refused, Err(RegistryError::OlderMember { .. })), "{refused:?}");
     }
-    for (actions, is_allowed) in [(r#"["read"]"#, true), (r#"["reportUse"]"#, false)] {
-        let write = ProjectRowWrite {
-            key: "record/role/r".to_owned(),
-            expect: ProjectRowCondition::Anything,
-            value: Some(actions.into()),
-        };
-        let written = mixed.write_project_rows(cx, &UserName::of_projects(), &[write]).await;
-        assert_eq!(written.is_ok(), is_allowed);
-    }
     let format = async || rows.value(SchemaTable::key()).await.unwrap().unwrap().version;
-    assert_eq!(format().await, 4);
+    assert_eq!(format().await, 2);
     node.report("prod", &[]).await;
     assert_eq!(format().await, 5);
     assert_eq!(lower_format(rows).await.unwrap(), Some(2));
-    let role = ProjectTable::key("record/role/r").put(&RawValue(r#"["viewWorkloads"]"#.into()));
-    rows.apply([role]).await.unwrap();
+    for (name, part) in [("r", "spec"), ("hidden", "info")] {
+        let row = serde_json::json!({part: {"actions": ["viewWorkloads"]}}).to_string();
+        let key = ProjectTable::key(&format!("record/role/{name}"));
+        rows.apply([key.put(&RawValue(row.into()))]).await.unwrap();
+    }
     assert_eq!(crate::records_with_new_actions(rows).await.unwrap(), ["role/r"]);
 }
 
