@@ -57,3 +57,29 @@ async fn protects(shape: Shape) {
 }
 
 in_each_shape!(a_report_protects_at_every_site_also_during_a_partition, protects);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receiver_without_sources_pauses_nothing_and_is_asked_again_after_a_partition() {
+    let mut west = TestSite::prepare("west", Shape::AllInOne).await;
+    let mut east = TestSite::prepare("east", Shape::AllInOne).await;
+    for site in [&mut west, &mut east] {
+        settings().into_iter().for_each(|(path, value)| site.set(&path, value));
+    }
+    let of_west = west.entry(json!({"direction": "send"}));
+    let of_east = east.entry(json!({"direction": "receive"}));
+    tokio::join!(west.start(vec![of_east]), east.start(vec![of_west]));
+    let (here, image) = (&east.client(), Image::small(1));
+    here.push_image("app", "v1", &image).await;
+    west.has("app", &["v1"]).await;
+
+    cut(&[&west]);
+    // This changes nothing, so no notice finds the site again.
+    here.delete("/v2/app/manifests/absent").await.expect(404);
+    report(&west.client(), "prod", &["app:v1"]).await;
+    heal(&[&west]);
+    let layer = format!("/v2/app/blobs/{}", digest_of(image.blobs().last().unwrap()));
+    wait::until("east knows of the source", async || {
+        here.delete(&layer).await.text().contains("in use by")
+    })
+    .await;
+}

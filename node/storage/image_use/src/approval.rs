@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use zot_macros::boxed;
-use zot_maintenance::{ImageUsage, ProposedRemoval};
+use zot_maintenance::{ImageUsage, ProposedRemoval, UsedManifests};
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_ports::Result;
 use zot_runtime::telemetry::chain;
@@ -127,10 +127,11 @@ impl ImageUsage for RemovalApprovals {
             || !self.tracker.sites_with_sources().await?.is_empty())
     }
 
-    async fn used_manifests(&self, name: &RepositoryName) -> Result<HashMap<Digest, u64>> {
+    async fn used_manifests(&self, name: &RepositoryName) -> Result<UsedManifests> {
         let elsewhere = self.tracker.use_elsewhere(name, false).await?;
         let tally = self.tracker.tally(name, UseTally::default(), elsewhere.to_row()).await?;
-        Ok(tally.images.into_values().map(|image| (image.digest, image.workloads)).collect())
+        let workloads = tally.images.into_values().map(|it| (it.digest, it.workloads)).collect();
+        Ok(UsedManifests { workloads, unreachable_site: elsewhere.unreachable })
     }
 
     async fn approve(

@@ -178,14 +178,19 @@ impl UseTracker {
         let known = self.sites_with_sources().await?;
         let repositories = store.repository_names().await?;
         let query = UseQuery { visited: vec![sites.own_name().to_owned()], discovers: true };
-        for site in sites.names(None) {
-            let shared = repositories.iter().find(|name| sites.names(Some(name)).contains(&site));
+        let names = sites.names(None);
+        let (mut asked, mut queries) = (Vec::new(), Vec::new());
+        // Replication probes a site that did not respond, so no run has to wait for it.
+        for site in names.iter().filter(|it| known.contains(it) || sites.is_connected(it)) {
+            let shared = repositories.iter().find(|name| sites.names(Some(name)).contains(site));
             let Some(name) = shared else { continue };
-            let is_known = known.contains(&site);
-            let is_patient = is_known || sites.is_connected(&site);
-            let response = fetch(&*sites, &site, name, query.clone(), is_patient).await;
+            asked.push(site);
+            queries.push(sites.query(site, name, query.clone()));
+        }
+        for (site, response) in asked.into_iter().zip(join_all(queries).await) {
+            let is_known = known.contains(site);
             if response.is_some_and(|response| response.has_sources != is_known) {
-                let key = UsingSiteTable::key(&site);
+                let key = UsingSiteTable::key(site);
                 self.rows().apply([if is_known { key.delete() } else { key.put(&()) }]).await?;
             }
         }

@@ -42,4 +42,4 @@ pub use scrub::{
     ContentDamage, ContentPresence, ImageHealth, ScrubResult, ScrubbedImage, Scrubber,
 };
 pub use sweep::{SweepResult, Sweeper};
-pub use usage::{ImageUsage, ProposedRemoval};
+pub use usage::{ImageUsage, ProposedRemoval, UsedManifests};

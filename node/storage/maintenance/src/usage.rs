@@ -27,6 +27,15 @@ pub struct ProposedRemoval {
     pub version: u64,
 }
 
+/// The manifests of a repository that are in use.
+#[derive(Debug)]
+pub struct UsedManifests {
+    /// The numbers of their workloads; zero in the grace period.
+    pub workloads: HashMap<Digest, u64>,
+    /// A replication site that may use others, and does not respond. No removal is approved then.
+    pub unreachable_site: Option<String>,
+}
+
 /// The images of one store that workloads use.
 #[boxed]
 pub trait ImageUsage: Debug + Send + Sync {
@@ -43,8 +52,8 @@ pub trait ImageUsage: Debug + Send + Sync {
     /// Whether any source exists. If none does, every removal is approved.
     async fn has_sources(&self) -> Result<bool>;
 
-    /// Returns the manifests in use with the numbers of their workloads; zero in the grace period.
-    async fn used_manifests(&self, name: &RepositoryName) -> Result<HashMap<Digest, u64>>;
+    /// Returns the manifests in use at all sites.
+    async fn used_manifests(&self, name: &RepositoryName) -> Result<UsedManifests>;
 
     /// Returns the removals that may happen now. The others have to be proposed in every run.
     async fn approve(
@@ -78,8 +87,14 @@ pub(crate) async fn keep_used(
     let Some(usage) = usage.filter(|_| decisions.iter().any(|it| !it.keeps)) else { return Ok(()) };
     let used = usage.used_manifests(name).await?;
     for decision in decisions.iter_mut().filter(|it| !it.keeps) {
-        decision.reason = match used.get(&decision.digest) {
-            None => continue,
+        decision.reason = match used.workloads.get(&decision.digest) {
+            None => {
+                // It stays a removal, so that holds measure the rules and not the outage.
+                if let Some(site) = &used.unreachable_site {
+                    decision.reason += &format!(" (paused: the site {site} may use it, and does not respond)");
+                }
+                continue;
+            }
             Some(0) => format!("{IN_USE} within the grace period"),
             Some(count) => format!("{IN_USE} by {}", readable::count(*count as usize, "workload")),
         };

@@ -233,10 +233,10 @@ impl Replicator {
                 let this = Arc::clone(self);
                 let other = Arc::clone(site);
                 spawn(tasks, "compare-with-site", async move { this.keep_comparing(&other).await });
-                let this = Arc::clone(self);
-                let other = Arc::clone(site);
-                spawn(tasks, "look-for-site", async move { this.keep_probing(&other).await });
             }
+            let this = Arc::clone(self);
+            let other = Arc::clone(site);
+            spawn(tasks, "look-for-site", async move { this.keep_probing(&other).await });
         }
         for target in &self.targets {
             self.start_sending(Arc::clone(target) as _, tasks);

@@ -161,7 +161,7 @@ impl Replicator {
     }
 
     /// Asks a site that did not respond until it does, so that clients get its images at once
-    /// again.
+    /// again, and its first source of images in use is noticed.
     pub(super) async fn keep_probing(&self, site: &OtherSite) {
         let mut unanswered = site.unanswered.subscribe();
         loop {

@@ -5,3 +5,4 @@ mod fixture;
 mod protection;
 mod reports;
 mod simulation;
+mod sites;

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 use zot_contract::{ReportedImage, Result};
 use zot_macros::boxed;
-use zot_maintenance::{ImageUsage, ProposedRemoval};
+use zot_maintenance::{ImageUsage, ProposedRemoval, UsedManifests};
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_services::SeededRandom;
 
@@ -218,7 +218,7 @@ impl ImageUsage for WithoutPause {
     async fn used_manifests(
         &self,
         name: &RepositoryName,
-    ) -> zot_ports::Result<HashMap<Digest, u64>> {
+    ) -> zot_ports::Result<UsedManifests> {
         self.0.used_manifests(name).await
     }
 
@@ -230,7 +230,7 @@ impl ImageUsage for WithoutPause {
         let used = self.used_manifests(name).await?;
         Ok(proposed
             .into_iter()
-            .filter(|it| !used.contains_key(&it.digest))
+            .filter(|it| !used.workloads.contains_key(&it.digest))
             .map(|it| it.reference)
             .collect())
     }

@@ -114,7 +114,11 @@ impl GarbageCollector {
                 if let Some(usage) = self.usage.as_ref().filter(|_| plan.tagged.is_none())
                     && found.rows.iter().any(|rows| rows.manifest.is_some())
                 {
-                    found.tagged.extend(usage.used_manifests(name).await?.into_keys());
+                    let used = usage.used_manifests(name).await?;
+                    found.tagged.extend(used.workloads.into_keys());
+                    if used.unreachable_site.is_some() {
+                        found.tagged.extend(some.iter().map(|candidate| candidate.digest));
+                    }
                 }
                 let tagged = plan.tagged.as_ref().unwrap_or(&found.tagged);
                 let facts = RepositoryFacts { name, tagged, rules, planned: Some(&plan) };
