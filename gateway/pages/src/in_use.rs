@@ -100,7 +100,7 @@ fn results(query: &UseQuery, found: &UsedImageList) -> Markup {
     let shown = if found.images.len() == 1 { usize::MAX } else { WORKLOADS_SHOWN };
     html! {
         @if found.unscanned > 0 {
-            div.notice.doubtful { p { (format::count(found.unscanned, "image in use has", "images in use have")) " no scan result, and may be affected too." } }
+            div.notice.doubtful { p { (format::count(found.unscanned, "image in use has", "images in use have")) " no scan result for the digest that runs, and may be affected too." } }
         }
         @if found.images.is_empty() && found.next.is_none() { p { "Found no image in use." } }
         ul.cards {

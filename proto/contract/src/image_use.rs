@@ -114,6 +114,8 @@ pub struct UsedImage {
     pub workloads: u64,
     /// The first of them.
     pub named: Vec<NamedWorkload>,
+    /// Whether one of them names its tag, but runs a digest that the repository does not have.
+    pub has_unknown_digest: bool,
 }
 
 /// A workload of a source.

@@ -15,7 +15,7 @@ same_fields! {
         name, reporter, scope, reported_unix_ms, is_silent, images, workloads, restored, missing,
         missing_images,
     }
-    UsedImage { digest, tags, sources, workloads, named }
+    UsedImage { digest, tags, sources, workloads, named, has_unknown_digest }
     NamedWorkload { source, name }
 }
 

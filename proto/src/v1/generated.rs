@@ -737,6 +737,8 @@ pub struct UsedImage {
     pub workloads: u64,
     #[prost(message, repeated, tag = "5")]
     pub named: ::prost::alloc::vec::Vec<NamedWorkload>,
+    #[prost(bool, tag = "6")]
+    pub has_unknown_digest: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NamedWorkload {

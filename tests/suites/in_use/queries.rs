@@ -86,6 +86,14 @@ async fn workloads_are_found(shape: Shape) {
     until_page(&client, "/explore?search=CVE-2026-1&used=on", "in use by 1", "idle").await;
     until_page(&client, "/explore?used=on", ">multi<", "idle").await;
 
+    // The tag is clean, but nothing is known of what this workload runs.
+    let mut lost = used("app:v1", &["lost"]);
+    lost["digest"] = image(6, WEAK).digest().into();
+    for (images, unknown) in [(json!([lost]), 1), (json!([]), 0)] {
+        api.send(ROOT, "PUT /in-use/sources/edge", &json!({ "images": images })).await.expect(200);
+        assert_eq!(workloads(&api, query).await, (affected.clone(), unknown));
+    }
+
     client.push_image("slow", "v1", &image(5, "large software")).await;
     let zot = |line: &str| {
         run(&registry.url(), &format!("{line} --login root --password-stdin"), b"secret").unwrap()

@@ -167,7 +167,10 @@ impl UseFilter<'_> {
         let mut judged = Vec::new();
         for used in images {
             let mut is_wanted = match &self.vulnerability {
-                Some(lookup) => lookup.affects(&name, used.digest).await?,
+                Some(lookup) => {
+                    let is_affected = lookup.affects(&name, used.digest).await?;
+                    is_affected.filter(|is_affected| *is_affected || !used.has_unknown_digest)
+                }
                 None => Some(true),
             };
             let mut refusal = None;

@@ -16,7 +16,8 @@ const WORKLOAD_OVERHEAD_BYTES: usize = 3;
 /// An image as a source names it.
 pub(crate) type ImageKey = (Option<Tag>, Option<Digest>);
 
-/// The images of a repository in a report, with their workloads.
+/// The images of a repository in a report, with their workloads. The manifest of a tag whose
+/// workloads run another digest has an entry without any.
 pub(crate) type ReportedWorkloads<'a> = BTreeMap<ImageKey, BTreeSet<&'a str>>;
 
 pub(crate) fn key_of(image: &ImageUseField) -> Result<ImageKey> {
@@ -113,7 +114,11 @@ mod tests {
                 let tag = format!("{round}{number:0127}").parse().ok();
                 ((tag, digest), names.iter().map(String::as_str).collect())
             };
-            let reported = (0..REPORTED_REPOSITORY_IMAGES_MAX).map(image).collect();
+            let target = |number| {
+                let digest = Digest::of(DigestAlgorithm::Sha512, format!("{round} {number}").as_bytes());
+                ((None, Some(digest)), BTreeSet::new())
+            };
+            let reported = (0..REPORTED_REPOSITORY_IMAGES_MAX).flat_map(|it| [image(it), target(it)]).collect();
             row = next_row(&row, &reported, grace).unwrap();
             assert!(row.to_row().len() <= ROW_BYTES_MAX);
             let counted = row.images.iter().filter(|it| it.named.len() + it.unnamed as usize == 20);

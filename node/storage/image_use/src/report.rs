@@ -179,6 +179,10 @@ impl UseTracker {
                 let workloads = reported.entry((image.tag.clone(), digest)).or_default();
                 workloads.extend(image.workloads.iter().map(String::as_str));
                 workloads.extend(image.workloads.is_empty().then_some(""));
+                if target.is_some() && digest != target {
+                    // So it does if the runtime knows it by the digest of another registry.
+                    reported.entry((None, target)).or_default();
+                }
                 if self.stores.is_here(name) {
                     if let Some(tag) = image.tag.as_ref().filter(|_| target.is_none()) {
                         self.note_missing(findings, image, format!("{name}:{tag}"));
@@ -190,7 +194,7 @@ impl UseTracker {
                     );
                 }
             }
-            findings.images += reported.len() as u64;
+            findings.images += reported.values().filter(|it| !it.is_empty()).count() as u64;
             // A report replaces a damaged row.
             let before = stored.get(key(name)).ok().flatten().map(|row| row.value);
             let next = next_row(

@@ -44,9 +44,14 @@ impl UseTally {
     /// Adds the row of a source, whose tags and digests have been resolved.
     fn add(&mut self, source: &str, row: &ImageUseRow, keys: &[ImageKey]) {
         let (mut by_manifest, mut by_tag) = (Vec::new(), Vec::new());
+        let mut unknown = BTreeSet::new();
         for ((tag, digest), image) in keys.iter().zip(&row.images) {
             let target = tag.as_ref().and_then(|tag| self.tags.get(tag)?.0);
-            let containing = digest.and_then(|it| self.containing.get(&it)).into_iter().flatten();
+            let containing = digest.and_then(|it| self.containing.get(&it));
+            if containing.is_some_and(Vec::is_empty) && image.ended_unix_ms.is_none() {
+                unknown.extend(target);
+            }
+            let containing = containing.into_iter().flatten();
             let all = containing.copied().filter(|it| Some(*it) != target).chain(target);
             let wanted = all.filter(|it| self.wanted.is_empty() || self.wanted.contains(it));
             by_manifest.extend(wanted.map(|digest| (digest, image)));
@@ -59,10 +64,11 @@ impl UseTally {
         });
         for_each_group(by_manifest, |digest, named, count| {
             let unused =
-                UsedImage { digest, tags: Vec::new(), sources: 0, workloads: 0, named: Vec::new() };
+                UsedImage { digest, tags: Vec::new(), sources: 0, workloads: 0, named: Vec::new(), has_unknown_digest: false };
             let image = self.images.entry(digest).or_insert(unused);
             image.sources += u64::from(count > 0);
             image.workloads += count;
+            image.has_unknown_digest |= unknown.contains(&digest);
             let names = named.iter().filter_map(|position| row.workloads.get(*position as usize));
             for name in names.take(self.names_left) {
                 let name = String::from_utf8_lossy(name).into_owned();

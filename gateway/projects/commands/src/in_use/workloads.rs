@@ -49,7 +49,7 @@ impl WorkloadFilters {
         }
         if unscanned > 0 {
             output::print_stderr(format_args!(
-                "warning: images in use that have no scan result, and may be affected too: {unscanned}"
+                "warning: images in use that have no scan result for the digest that runs, and may be affected too: {unscanned}"
             ));
         }
         let policy = if self.blocked { "PULL POLICY" } else { "" };

@@ -230,3 +230,29 @@ async fn silence_pauses_pending_removals_and_a_removed_source_leaves_a_grace_per
     assert_eq!(node.client.resolve("v1").await, None);
     assert!(!node.tracker.has_own_sources().await.unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_image_that_runs_under_a_foreign_digest_gets_its_grace_period_when_the_tag_moves() {
+    let node = TestNode::on(engine_on(empty_rows().await, Duration::ZERO), DAY);
+    let old = node.client.push_image(1, &["v1"]).await.digest;
+    let images = [used(Some("v1"), Some(Digest::sha256(b"of another registry")))];
+    assert_eq!(node.report("prod", &images).await.images, 1);
+    node.client.push_image(2, &["v1"]).await;
+    for stays in [true, false] {
+        node.settle(&images).await;
+        assert_eq!(node.has(&old).await, stays);
+        sleep(DAY).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_source_whose_reports_are_too_large_pauses_retention() {
+    let node = TestNode::start().await;
+    node.client.push_image(1, &["v1"]).await;
+    node.report("prod", &[]).await;
+    let many: Vec<_> = (0..1001).map(|number| used(Some(&format!("v{number}")), None)).collect();
+    for _ in 0..2 {
+        node.finish(&node.begin("prod").await.unwrap(), &many).await.unwrap_err();
+        assert_eq!(node.collect().await, 1);
+    }
+}
