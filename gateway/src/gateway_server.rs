@@ -45,6 +45,7 @@ use crate::{
     served_registry::ServedRegistry,
     server::{DrainResult, HttpServer, ServerOptions},
     signature_verifier::{ImageSignatureVerifier, trust},
+    source_grants::follow_grants,
 };
 
 /// How long the background tasks of old access rules may take to stop after new ones apply.
@@ -187,6 +188,7 @@ impl GatewayServer {
             shared_keys,
             logins,
             renew,
+            reloaded: Arc::default(),
         };
         let (access, keepers) = doors.open(&process.config).await?;
         let is_searched =
@@ -223,6 +225,7 @@ impl GatewayServer {
         let notified = self.gateway.notifications.start(process.configurations(), &process.tasks);
         notified.context("use extensions.events.sinks")?;
         self.gateway.open(opened);
+        self.follow_grants(&process.tasks, Arc::clone(&doors.reloaded));
         let follow = doors.follow(
             process.configurations(),
             keepers,
@@ -232,6 +235,15 @@ impl GatewayServer {
         process.tasks.spawn("reload-access", follow);
         self.announce(process);
         Ok(())
+    }
+
+    fn follow_grants(&self, tasks: &BackgroundTasks, reloaded: Arc<Notify>) {
+        let (gateway, stop) = (Arc::clone(&self.gateway), tasks.stop());
+        tasks.spawn("follow-source-grants", async move {
+            let Some(services) = gateway.opened.get() else { return };
+            let following = follow_grants(services, reloaded);
+            stop.run_until_cancelled(RequestFlow::BACKGROUND.scope(following)).await;
+        });
     }
 
     /// Logs how to reach the registry, as soon as it can be used.
@@ -269,6 +281,8 @@ struct AccessReloader {
     logins: Arc<MemoryStore>,
     /// Notified when a file has changed that the access rules read only once.
     renew: Arc<Notify>,
+    /// Notified when new access rules apply.
+    reloaded: Arc<Notify>,
 }
 
 impl AccessReloader {
@@ -326,6 +340,7 @@ impl AccessReloader {
             match self.open(&config).await {
                 Ok((access, tasks)) => {
                     gateway.replace_access(access);
+                    self.reloaded.notify_one();
                     // The web UI shows the authentication methods. The options that need a restart
                     // are those of the start, which were usable.
                     if let Ok(options) = GatewayOptions::configured(&config) {

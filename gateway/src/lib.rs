@@ -15,6 +15,7 @@
 //! | `cluster_registry/` | presents a cluster as one registry; start with its `routing.rs` |
 //! | `cluster_registry/segments/` | reads large blobs from all nodes |
 //! | `response_cache/` | the gateway's part of the metadata cache |
+//! | `source_grants.rs` | applies changed grants to the sources of images in use |
 //! | `audit_reports.rs` | reports clients' changes to the nodes, for the web UI of every gateway |
 
 mod administration;
@@ -37,6 +38,7 @@ mod sandbox;
 mod served_registry;
 pub mod server;
 mod signature_verifier;
+mod source_grants;
 mod transfers;
 mod zero_copy_queue;
 

@@ -62,7 +62,9 @@ pub fn images_in_use(
     found: &Result<UsedImageList, String>,
     sources: &[UseSourceView],
 ) -> String {
-    let silent = sources.iter().filter(|it| it.source.is_silent).count() as u64;
+    let silent =
+        sources.iter().filter(|it| it.source.is_silent && !it.source.scope.is_empty()).count()
+            as u64;
     let missing: u64 = sources.iter().map(|it| it.source.missing).sum();
     let content = html! {
         h1 { "Images in use" }
@@ -150,7 +152,7 @@ fn workloads(repository: &str, used: &UsedImage, shown: usize) -> Markup {
 fn source_row(frame: &PageFrame, UseSourceView { source, may_remove }: &UseSourceView) -> Markup {
     html! {
         tr {
-            td.name { (source.name) @if source.is_silent { " " span.badge.doubtful { "silent" } } }
+            td.name { (source.name) @if source.scope.is_empty() { " " span.badge.doubtful { "revoked" } } @else if source.is_silent { " " span.badge.doubtful { "silent" } } }
             td { @match source.reported_unix_ms { Some(time) => (format::ago(time.cast_signed(), frame.now_unix_ms)), None => "none" } }
             td.long {
                 (format::count(source.images, "image", "images"))

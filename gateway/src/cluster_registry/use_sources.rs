@@ -73,6 +73,10 @@ impl ClusterRegistry {
 /// Each member restores and misses only the images of its own repositories.
 fn add(sum: &mut UseSource, part: &UseSource) {
     sum.reported_unix_ms = sum.reported_unix_ms.min(part.reported_unix_ms);
+    // A change that has missed a member must not look complete.
+    if sum.scope != part.scope {
+        sum.scope.extend_from_slice(&part.scope);
+    }
     sum.is_silent |= part.is_silent;
     sum.restored += part.restored;
     sum.missing += part.missing;

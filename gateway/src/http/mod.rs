@@ -93,7 +93,7 @@ pub(crate) fn is_endpoint(path: &str) -> bool {
 
 /// Serves requests from a registry, once that is open.
 pub struct Gateway {
-    opened: OnceLock<GatewayServices>,
+    pub(crate) opened: OnceLock<GatewayServices>,
     early: EarlyRequests,
     fail_delay: FailDelay,
     outages: outages::DatabaseOutages,

@@ -10,6 +10,8 @@ pub const USE_SOURCES_MAX: usize = 1000;
 pub const USE_SOURCE_NAME_BYTES_MAX: usize = 200;
 /// The most bytes of all patterns in the scope of a source.
 pub const USE_SCOPE_BYTES_MAX: usize = 8 << 10;
+/// The longest [`UseReport::login_groups`].
+pub const LOGIN_GROUPS_BYTES_MAX: usize = 4 << 10;
 /// The most images in a report.
 pub const REPORTED_IMAGES_MAX: usize = 20_000;
 /// The most distinct images of one repository in a report. They have to fit into a row.
@@ -32,6 +34,9 @@ pub struct UseReport {
     pub source: String,
     /// The account that reports. A source belongs to the first one, until it is removed.
     pub reporter: String,
+    /// The groups that came with its login, as a JSON list, if they are known. Gateways need them to
+    /// work out its grants between reports.
+    pub login_groups: Option<String>,
     /// The repositories that the source protects. One matching rule is enough.
     pub scope: Vec<ScopeRule>,
     /// A random number that ties [`ReportStep::Replace`] to its [`ReportStep::Begin`]. With zero,
@@ -50,6 +55,9 @@ pub enum ReportStep {
     Replace,
     /// Removes the source, whoever its reporter is. Its images stay for the grace period.
     Remove,
+    /// The grants of the reporter have changed: replaces only the scope of an existing source. The
+    /// images that leave it stay for the grace period.
+    Rescope,
 }
 
 /// A rule in the scope of a source.
@@ -83,7 +91,9 @@ pub struct UseSource {
     pub name: String,
     /// The account that reports for it.
     pub reporter: String,
-    /// The repositories that it protects.
+    /// See [`UseReport::login_groups`].
+    pub login_groups: Option<String>,
+    /// The repositories that it protects; none if its account has lost all grants.
     pub scope: Vec<ScopeRule>,
     /// The time of its last report; nothing before the first one, and after a restore.
     pub reported_unix_ms: Option<u64>,
@@ -141,6 +151,8 @@ impl UseReport {
         let patterns = self.scope.iter().flat_map(|rule| rule.except.iter().chain([&rule.pattern]));
         let scope = patterns.map(|pattern| pattern.len() + 4).sum();
         within("bytes of repository patterns in its grants", scope, USE_SCOPE_BYTES_MAX)?;
+        let groups = self.login_groups.as_ref().map_or(0, String::len);
+        within("bytes of group names", groups, LOGIN_GROUPS_BYTES_MAX)?;
         within("images", self.images.len(), REPORTED_IMAGES_MAX)?;
         let mut bytes = 0;
         let mut distinct: HashMap<_, HashSet<_>> = HashMap::new();

@@ -8,12 +8,12 @@ use super::{FromWire, IntoWire, MalformedMessage, Parsed};
 use crate::v1;
 
 same_fields! {
-    UseReport { step, source, reporter, scope, ticket, images }
+    UseReport { step, source, reporter, scope, ticket, images, login_groups }
     ScopeRule { pattern, except }
     ReportedImage { repository, tag, digest, workloads, is_expected }
     UseSource {
         name, reporter, scope, reported_unix_ms, is_silent, images, workloads, restored, missing,
-        missing_images,
+        missing_images, login_groups,
     }
     UsedImage { digest, tags, sources, workloads, named, has_unknown_digest }
     NamedWorkload { source, name }
@@ -31,6 +31,7 @@ impl IntoWire<i32> for ReportStep {
             Self::Begin => v1::ReportStep::Begin,
             Self::Replace => v1::ReportStep::Replace,
             Self::Remove => v1::ReportStep::Remove,
+            Self::Rescope => v1::ReportStep::Rescope,
         })
     }
 }
@@ -41,6 +42,7 @@ impl FromWire<i32> for ReportStep {
             Ok(v1::ReportStep::Begin) => Ok(Self::Begin),
             Ok(v1::ReportStep::Replace) => Ok(Self::Replace),
             Ok(v1::ReportStep::Remove) => Ok(Self::Remove),
+            Ok(v1::ReportStep::Rescope) => Ok(Self::Rescope),
             Ok(v1::ReportStep::Unspecified) | Err(_) => Err(MalformedMessage::Missing { field }),
         }
     }

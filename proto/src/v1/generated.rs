@@ -654,6 +654,8 @@ pub struct UseReport {
     pub ticket: u64,
     #[prost(message, repeated, tag = "6")]
     pub images: ::prost::alloc::vec::Vec<ReportedImage>,
+    #[prost(string, optional, tag = "7")]
+    pub login_groups: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScopeRule {
@@ -707,6 +709,8 @@ pub struct UseSource {
     pub missing: u64,
     #[prost(string, repeated, tag = "10")]
     pub missing_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "11")]
+    pub login_groups: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindUsedImagesRequest {
@@ -754,6 +758,7 @@ pub enum ReportStep {
     Begin = 1,
     Replace = 2,
     Remove = 3,
+    Rescope = 4,
 }
 impl ReportStep {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -766,6 +771,7 @@ impl ReportStep {
             Self::Begin => "REPORT_STEP_BEGIN",
             Self::Replace => "REPORT_STEP_REPLACE",
             Self::Remove => "REPORT_STEP_REMOVE",
+            Self::Rescope => "REPORT_STEP_RESCOPE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -775,6 +781,7 @@ impl ReportStep {
             "REPORT_STEP_BEGIN" => Some(Self::Begin),
             "REPORT_STEP_REPLACE" => Some(Self::Replace),
             "REPORT_STEP_REMOVE" => Some(Self::Remove),
+            "REPORT_STEP_RESCOPE" => Some(Self::Rescope),
             _ => None,
         }
     }

@@ -4,6 +4,7 @@ mod access;
 mod kubernetes;
 mod lists;
 mod queries;
+mod revocation;
 
 use std::io::{Seek as _, Write as _};
 

@@ -106,6 +106,9 @@ checks! {
     SILENT_SOURCE "silent-source",
         "retention is paused in its repositories, and its new workloads are unknown",
         "check its reporter. If the source is gone for good, run `zot in-use remove-source NAME`";
+    REVOKED_SOURCE "revoked-source",
+        "retention may delete its images after the grace period, even if they still run",
+        "grant `reportUse` again. If the source is gone for good, run `zot in-use remove-source NAME`";
     MISSING_IMAGE "missing-image",
         "the workloads may fail to start on another machine",
         "restore or push the images again, or deploy others: `zot in-use sources` lists them";

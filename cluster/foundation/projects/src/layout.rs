@@ -55,7 +55,7 @@ pub(crate) struct RobotUseRow {
     pub(crate) time: UtcTime,
 }
 
-/// The row of a project, a role or a robot. Only its own methods read and write its stored form.
+/// The row of a project, a role or a robot. One with actions needs [`Self::encode`] and [`Self::decode`].
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RecordRow {

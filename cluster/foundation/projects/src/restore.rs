@@ -20,9 +20,7 @@ use zot_macros::boxed;
 use crate::{
     audit::audit_rows,
     change::{AuditEntry, ChangeAuthor},
-    layout::{
-        HEAD, JOURNAL, JournalPosition, RECORDS, RecordKey, RecordRow, audit_prefix, decode,
-    },
+    layout::{HEAD, JOURNAL, JournalPosition, RECORDS, RecordKey, RecordRow, audit_prefix, decode},
     plan::TRANSACTION_RECORDS_MAX,
     robot::split_robot_login,
     rows::{StoredRows, move_head, range_of, unavailable},

@@ -171,7 +171,16 @@ pub(super) fn empty_report(
     source: String,
 ) -> UseReport {
     let reporter = call.permit.who.user().unwrap_or_default().to_owned();
-    UseReport { step, source, reporter, scope: Vec::new(), ticket: 0, images: Vec::new() }
+    let login_groups = call.access.policy().login_groups(call.permit.who);
+    UseReport {
+        step,
+        source,
+        reporter,
+        login_groups,
+        scope: Vec::new(),
+        ticket: 0,
+        images: Vec::new(),
+    }
 }
 
 pub(super) async fn send(

@@ -5,6 +5,10 @@ use zot_contract::UseSource;
 use zot_timing::readable;
 
 pub(super) fn silence(source: &UseSource) -> Option<HealthFinding> {
+    if source.scope.is_empty() {
+        let cause = format!("the login of the source `{}` has lost `reportUse`", source.name);
+        return Some(HealthCheck::REVOKED_SOURCE.warning(&source.name, &cause));
+    }
     let since =
         source.reported_unix_ms.map_or("it was added or restored".to_owned(), readable::date);
     let cause =

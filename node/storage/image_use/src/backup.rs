@@ -24,9 +24,11 @@ pub fn export_rows(rows: &dyn MetadataStore) -> BoxStream<'_, Result<(String, By
     let sources = rows.rows(UseSourceTable::starting_with("", None), LARGE_ROWS);
     let sources = stream::try_unfold(sources, |mut rows| async move {
         let Some((name, row)) = rows.next().await? else { return Ok(None) };
-        // Without epochs and times, a restored source is silent.
-        let UseSourceRow { reporter, scope, images, workloads, removed_unix_ms, .. } =
-            UseSourceRow::decode(&row)?;
+        // Without epochs and times, a restored source is silent. Without its groups, it keeps its
+        // scope, because its grants may not be restored yet.
+        let row = UseSourceRow::decode(&row)?;
+        let removed_unix_ms = row.retired_unix_ms();
+        let UseSourceRow { reporter, scope, images, workloads, .. } = row;
         let silent = UseSourceRow {
             reporter,
             scope,

@@ -115,10 +115,13 @@ mod tests {
                 ((tag, digest), names.iter().map(String::as_str).collect())
             };
             let target = |number| {
-                let digest = Digest::of(DigestAlgorithm::Sha512, format!("{round} {number}").as_bytes());
+                let digest =
+                    Digest::of(DigestAlgorithm::Sha512, format!("{round} {number}").as_bytes());
                 ((None, Some(digest)), BTreeSet::new())
             };
-            let reported = (0..REPORTED_REPOSITORY_IMAGES_MAX).flat_map(|it| [image(it), target(it)]).collect();
+            let reported = (0..REPORTED_REPOSITORY_IMAGES_MAX)
+                .flat_map(|it| [image(it), target(it)])
+                .collect();
             row = next_row(&row, &reported, grace).unwrap();
             assert!(row.to_row().len() <= ROW_BYTES_MAX);
             let counted = row.images.iter().filter(|it| it.named.len() + it.unnamed as usize == 20);

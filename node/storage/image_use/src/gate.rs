@@ -4,7 +4,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use zot_contract::{
     CallContext, ListPage, ManifestCollisionPolicy, NAMED_WORKLOADS_MAX, PAGE_ENTRIES_MAX,
-    PageRequest, Registry, RegistryCall, RegistryError, RegistryGate, Result,
+    PageRequest, Registry, RegistryCall, RegistryError, RegistryGate, ReportStep, Result,
     UseReport, UseSource, UsedImage,
 };
 use zot_macros::boxed;
@@ -14,7 +14,7 @@ use zot_storage::{
     tables::{ImageUseTable, rows::ImageUseRow},
 };
 
-use crate::{UseTracker, tally::UseTally};
+use crate::{UseTracker, refused, tally::UseTally};
 
 /// When to retry a deletion for which another site did not respond.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -32,6 +32,18 @@ impl UseTracker {
     /// Returns `registry` with the calls for images in use.
     pub fn around(self: &Arc<Self>, registry: Arc<dyn Registry>) -> Arc<dyn Registry> {
         Arc::new(UsedImageGate { registry, tracker: Arc::clone(self) })
+    }
+
+    #[boxed]
+    pub(crate) async fn report(&self, report: &UseReport) -> Result<Option<UseSource>> {
+        report.validate().map_err(refused)?;
+        let row = match report.step {
+            ReportStep::Begin => Some(self.begin(report).await?),
+            ReportStep::Replace => Some(self.replace(report).await?),
+            ReportStep::Remove => self.remove(&report.source).await?,
+            ReportStep::Rescope => self.rescope(report).await?,
+        };
+        Ok(row.map(|row| self.describe(&report.source, row)).transpose()?)
     }
 
     /// Fails if workloads need a tag, a manifest or a blob. Other sites count, because deletions

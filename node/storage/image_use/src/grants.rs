@@ -9,7 +9,8 @@ use crate::LARGE_ROWS;
 const RECORDS: &str = "record/";
 
 fn has_new_action(json: &[u8]) -> bool {
-    let json = serde_json::from_slice::<serde_json::Value>(json).unwrap_or_default()["spec"].to_string();
+    let json =
+        serde_json::from_slice::<serde_json::Value>(json).unwrap_or_default()["spec"].to_string();
     json.contains("\"reportUse\"") || json.contains("\"viewWorkloads\"")
 }
 

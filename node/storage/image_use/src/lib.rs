@@ -6,6 +6,7 @@
 //! | `sources.rs`, `record.rs`, `scope.rs` | the sources, their repositories, and the epoch that orders reports |
 //! | `writer.rs` | lets one report of a source write at a time |
 //! | `report.rs`, `entries.rs` | stores the differences of a report |
+//! | `room.rs`, `retirement.rs` | limit the sources, remove them, and apply changed grants |
 //! | `recovery.rs` | restores tags, and finds missing images |
 //! | `tally.rs` | sums up the reports for a repository |
 //! | `approval.rs` | makes removals wait for reports |
@@ -23,6 +24,8 @@ mod metrics;
 mod record;
 mod recovery;
 mod report;
+mod retirement;
+mod room;
 mod scope;
 mod sites;
 mod sources;

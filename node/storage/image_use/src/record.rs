@@ -10,6 +10,7 @@ use zot_ports::{Error, Result, metadata::RawValue};
 #[serde(rename_all = "camelCase")]
 pub(crate) struct UseSourceRow {
     pub(crate) reporter: String,
+    pub(crate) login_groups: Option<String>,
     /// The patterns of each rule as JSON, the exceptions last.
     pub(crate) scope: String,
     /// The epoch in which the listing of its last complete report began.
@@ -24,6 +25,11 @@ pub(crate) struct UseSourceRow {
     pub(crate) reported_unix_ms: Option<u64>,
     /// A removed source has no scope, and is hidden until the grace period of its images ends.
     pub(crate) removed_unix_ms: Option<u64>,
+    /// Since when its account has no grant. It goes after the grace period, unless one comes back.
+    pub(crate) revoked_unix_ms: Option<u64>,
+    /// Whether it may have images outside its scope whose grace period has not begun.
+    #[serde(default)]
+    pub(crate) has_stray_images: bool,
     pub(crate) images: u64,
     pub(crate) workloads: u64,
     pub(crate) restored: u64,
@@ -32,6 +38,18 @@ pub(crate) struct UseSourceRow {
 }
 
 impl UseSourceRow {
+    /// Since when it is removed or revoked. Its name is free then.
+    pub(crate) fn retired_unix_ms(&self) -> Option<u64> {
+        self.removed_unix_ms.or(self.revoked_unix_ms)
+    }
+
+    /// Changes the scope, which stops the report in progress. Earlier reports say nothing of the
+    /// repositories that are new to it.
+    pub(crate) fn set_scope(&mut self, scope: &str) {
+        scope.clone_into(&mut self.scope);
+        (self.listed_epoch, self.attempt, self.has_stray_images) = (0, crate::random_id(), true);
+    }
+
     pub(crate) fn decode(value: &RawValue) -> Result<Self> {
         serde_json::from_slice(&value.0).map_err(|error| Error::damaged("row of a source", error))
     }

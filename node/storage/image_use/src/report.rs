@@ -3,8 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use zot_contract::{ReportStep, ReportedImage, Result, USE_SOURCES_MAX, UseReport, UseSource};
-use zot_macros::boxed;
+use zot_contract::{ReportedImage, Result, UseReport};
 use zot_oci::{Digest, RepositoryName, Tag};
 use zot_ports::metadata::{RowCondition, retry_for_value};
 use zot_storage::{
@@ -18,32 +17,20 @@ use crate::{
     random_id,
     record::UseSourceRow,
     recovery::ReportFindings,
-    refused, scope,
+    refused,
+    room::check_room,
+    scope,
     writer::{SourceWriter, superseded},
 };
 
 /// The most listings of a source that may be in progress.
 const TICKETS_MAX: usize = 8;
 
-/// The most sources of one account, so that it cannot take the room of all others.
-const ACCOUNT_SOURCES_MAX: usize = 250;
-
 /// A repository with its images in a report. It has none if only earlier reports named it.
 type RepositoryImages<'a> = (&'a RepositoryName, Vec<&'a ReportedImage>);
 
 impl UseTracker {
-    #[boxed]
-    pub(crate) async fn report(&self, report: &UseReport) -> Result<Option<UseSource>> {
-        report.validate().map_err(refused)?;
-        let row = match report.step {
-            ReportStep::Begin => Some(self.begin(report).await?),
-            ReportStep::Replace => Some(self.replace(report).await?),
-            ReportStep::Remove => self.remove(&report.source).await?,
-        };
-        Ok(row.map(|row| self.describe(&report.source, row)).transpose()?)
-    }
-
-    async fn begin(&self, report: &UseReport) -> Result<UseSourceRow> {
+    pub(crate) async fn begin(&self, report: &UseReport) -> Result<UseSourceRow> {
         self.require_format().await?;
         let epoch = self.advance_epoch().await?;
         let add_ticket = |row: &mut UseSourceRow| {
@@ -71,11 +58,11 @@ impl UseTracker {
             let key = UseSourceTable::key(source);
             let (stored, unchanged) = self.rows().read_or_default(key.clone()).await?;
             let known = (unchanged != RowCondition::Absent).then(|| UseSourceRow::decode(&stored));
-            let known = known.transpose()?.filter(|row| row.removed_unix_ms.is_none());
+            let known = known.transpose()?.filter(|row| row.retired_unix_ms().is_none());
             let is_new = known.is_none();
             let mut row = known.unwrap_or_default();
             if is_new {
-                self.check_room(report).await?;
+                check_room(&self.source_rows().await?, report)?;
                 (row.reporter, row.created_unix_ms) = (reporter.clone(), self.now_unix_ms());
             } else if row.reporter != *reporter {
                 return Err(refused(format!(
@@ -83,16 +70,16 @@ impl UseTracker {
                 )));
             }
             if row.scope != scope {
-                // Earlier reports say nothing of the repositories that are new to the scope.
-                (row.scope, row.listed_epoch, row.attempt) = (scope.clone(), 0, 0);
+                row.set_scope(&scope);
             }
+            row.login_groups.clone_from(&report.login_groups);
             change(&mut row)?;
             Ok(self.rows().apply([key.put_if(unchanged, &row.encode())]).await?.then_some(row))
         })
         .await
     }
 
-    async fn replace(&self, report: &UseReport) -> Result<UseSourceRow> {
+    pub(crate) async fn replace(&self, report: &UseReport) -> Result<UseSourceRow> {
         self.require_format().await?;
         let UseReport { source, ticket, .. } = report;
         let arrival = if *ticket == 0 { Some(self.advance_epoch().await?) } else { None };
@@ -121,6 +108,7 @@ impl UseTracker {
                 listed_epoch,
                 next_epoch: arrival.unwrap_or(listed_epoch),
                 reported_unix_ms: Some(self.now_unix_ms()),
+                has_stray_images: false,
                 images: findings.images,
                 workloads: workloads.len() as u64,
                 restored: findings.restored,
@@ -132,7 +120,7 @@ impl UseTracker {
         writer.commit(&[], &finish).await
     }
 
-    async fn store_all(
+    pub(crate) async fn store_all(
         &self,
         writer: &SourceWriter<'_>,
         all: Vec<RepositoryImages<'_>>,
@@ -243,73 +231,7 @@ impl UseTracker {
         Ok(targets)
     }
 
-    /// The images get their grace period, because the source may only be changing its name or account.
-    async fn remove(&self, source: &str) -> Result<Option<UseSourceRow>> {
-        let writer = SourceWriter { rows: self.rows(), source, attempt: random_id() };
-        let unscoped = UseSourceRow { scope: scope::encode(&[]), ..UseSourceRow::default() };
-        let claiming = retry_for_value(|| async {
-            let Some(stored) = self.rows().read(UseSourceTable::key(source)).await? else {
-                return Ok(Some(None));
-            };
-            // A damaged source can be removed too.
-            let mut row = UseSourceRow::decode(&stored).unwrap_or_else(|_| unscoped.clone());
-            if row.removed_unix_ms.is_some() {
-                return Ok(Some(None));
-            }
-            // If this is interrupted, the source lacks some images, so it has to pause retention.
-            (row.attempt, row.listed_epoch) = (writer.attempt, 0);
-            row.tickets.clear();
-            Result::Ok(
-                self.rows().apply([stored.replace(&row.encode())]).await?.then_some(Some(row)),
-            )
-        });
-        let Some(last) = claiming.await? else { return Ok(None) };
-        let earlier = self.repositories_of(source).await?;
-        self.store_all(&writer, earlier.iter().map(|name| (name, Vec::new())).collect()).await?;
-        let has_images = !self.repositories_of(source).await?.is_empty();
-        let hidden = UseSourceRow {
-            reporter: last.reporter.clone(),
-            attempt: writer.attempt,
-            removed_unix_ms: Some(self.now_unix_ms()),
-            ..unscoped
-        };
-        writer.commit(&[], &|_| has_images.then(|| hidden.clone())).await?;
-        Ok(Some(last))
-    }
-
-    /// Deletes the removed sources whose grace period has ended.
-    #[boxed]
-    pub(crate) async fn purge_sources(&self) -> Result<()> {
-        for (source, row) in self.source_rows().await? {
-            if row.removed_unix_ms.is_some_and(|removed| self.grace().has_ended(removed)) {
-                let writer =
-                    SourceWriter { rows: self.rows(), source: &source, attempt: row.attempt };
-                forget(&writer, self.repositories_of(&source).await?.iter().collect()).await?;
-                writer.commit(&[], &|_| None).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Fails if there is no room for another source. Removed ones may take as much again.
-    async fn check_room(&self, UseReport { source, reporter, .. }: &UseReport) -> Result<()> {
-        let rows = self.source_rows().await?;
-        for (account, limit, whose) in [
-            (Some(reporter), ACCOUNT_SOURCES_MAX, "an account"),
-            (None, USE_SOURCES_MAX, "the registry"),
-        ] {
-            let all = rows.iter().filter(|(_, row)| account.is_none_or(|it| *it == row.reporter));
-            let live = all.clone().filter(|(_, row)| row.removed_unix_ms.is_none());
-            if live.count() >= limit || all.count() >= 2 * limit {
-                return Err(refused(format!(
-                    "cannot add the source {source}: {whose} may have {limit} sources, and as many removed ones in their grace period. Reuse a name, or remove a source"
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    async fn repositories_of(&self, source: &str) -> Result<Vec<RepositoryName>> {
+    pub(crate) async fn repositories_of(&self, source: &str) -> Result<Vec<RepositoryName>> {
         let range = UsedRepositoryTable::starting_with(&format!("{source}#"), None);
         let all = self.rows().ids(range, SMALL_ROWS).all().await?;
         Ok(all.into_iter().map(|(_, name)| name).collect())
@@ -317,7 +239,10 @@ impl UseTracker {
 }
 
 /// Removes the images of a source in some repositories. The row by which they are found goes last.
-async fn forget(writer: &SourceWriter<'_>, repositories: Vec<&RepositoryName>) -> Result<()> {
+pub(crate) async fn forget(
+    writer: &SourceWriter<'_>,
+    repositories: Vec<&RepositoryName>,
+) -> Result<()> {
     let mut changes = Vec::new();
     for name in repositories {
         changes.push(ImageUseTable::key(name, writer.source).delete());

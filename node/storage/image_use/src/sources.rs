@@ -51,6 +51,7 @@ impl UseTracker {
         Ok(UseSource {
             name: name.to_owned(),
             reporter: row.reporter,
+            login_groups: row.login_groups,
             scope: scope::decode(&row.scope)?,
             reported_unix_ms: row.reported_unix_ms,
             is_silent,

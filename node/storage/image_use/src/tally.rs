@@ -63,8 +63,14 @@ impl UseTally {
             }
         });
         for_each_group(by_manifest, |digest, named, count| {
-            let unused =
-                UsedImage { digest, tags: Vec::new(), sources: 0, workloads: 0, named: Vec::new(), has_unknown_digest: false };
+            let unused = UsedImage {
+                digest,
+                tags: Vec::new(),
+                sources: 0,
+                workloads: 0,
+                named: Vec::new(),
+                has_unknown_digest: false,
+            };
             let image = self.images.entry(digest).or_insert(unused);
             image.sources += u64::from(count > 0);
             image.workloads += count;

@@ -194,7 +194,10 @@ impl CacheEviction {
             let first = inventory.copies.len();
             self.take_inventory(&name, &mut inventory).await?;
             if let Some(usage) = self.usage.as_ref().filter(|_| inventory.copies.len() > first) {
-                mark_used(&mut inventory.copies[first..], &usage.used_manifests(&name).await?.workloads);
+                mark_used(
+                    &mut inventory.copies[first..],
+                    &usage.used_manifests(&name).await?.workloads,
+                );
             }
         }
         Ok(inventory)

@@ -91,7 +91,8 @@ pub(crate) async fn keep_used(
             None => {
                 // It stays a removal, so that holds measure the rules and not the outage.
                 if let Some(site) = &used.unreachable_site {
-                    decision.reason += &format!(" (paused: the site {site} may use it, and does not respond)");
+                    decision.reason +=
+                        &format!(" (paused: the site {site} may use it, and does not respond)");
                 }
                 continue;
             }

@@ -1,20 +1,70 @@
 //! Writes a client's grants of `reportUse` as patterns. Nodes apply them between the client's
 //! requests, also to repositories that do not exist yet.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, sync::Arc};
 
-use zot_contract::ScopeRule;
-use zot_projects::{ProjectAction, ProjectEntry, ProjectSnapshot, RelativePatterns};
+use zot_contract::{CallSubject, LOGIN_GROUPS_BYTES_MAX, ScopeRule, UseSource};
+use zot_projects::{
+    ProjectAction, ProjectChange, ProjectEntry, ProjectSnapshot, RelativePatterns, RobotAccount,
+    UtcTime, split_robot_login,
+};
 
 use super::{AccessPolicy, AccessPolicyMode};
 use crate::{
     authz::{RepositoryAction, project_rights::ProjectRights},
-    identity::{CredentialRights, Identity},
+    identity::{CredentialKind, CredentialRights, Identity},
 };
 
 impl AccessPolicy {
     /// The repositories on which `who` has `reportUse`.
     pub fn report_scope(&self, who: &Identity) -> Vec<ScopeRule> {
+        self.report_scope_in(&self.projects.current(), who)
+    }
+
+    /// The groups of `who` that are not from the configuration, for [`Self::source_scope`].
+    pub fn login_groups(&self, who: &Identity) -> Option<String> {
+        let configured = self.groups_of(who.user()?);
+        let own = who.groups.iter().filter(|group| !configured.contains(group));
+        let list = own.map(|group| &**group).collect::<serde_json::Value>().to_string();
+        (list.len() <= LOGIN_GROUPS_BYTES_MAX && who.stale_groups.ended.is_empty()).then_some(list)
+    }
+
+    /// The repositories on which the account of a source has `reportUse` now, if that is known.
+    pub fn source_scope(&self, source: &UseSource) -> Option<Vec<ScopeRule>> {
+        let groups: Vec<String> = serde_json::from_str(source.login_groups.as_ref()?).ok()?;
+        let (login, mut snapshot) = (source.reporter.as_str(), self.projects.current());
+        let home = split_robot_login(login).map(|(project, _)| project);
+        // Nobody has revoked what was lost with the metadata.
+        let mut names = source.scope.iter().map(|rule| rule.pattern.as_str()).chain(home);
+        let is_lost = |name| snapshot.project_of(name).is_some_and(|it| it.0.info.is_placeholder);
+        if names.any(is_lost) || home.is_some() && snapshot.revision() == 0 {
+            return None;
+        }
+        if let Some(project) = home {
+            let Some(entry) = snapshot.robot(login) else { return Some(Vec::new()) };
+            // An expired or disabled robot keeps its grants: its source is only silent.
+            if !entry.robot.is_active_at(UtcTime::now()) {
+                let robot =
+                    RobotAccount { disabled: false, expires_at: None, ..entry.robot.clone() };
+                let enabled = ProjectChange::PutRobot { project: project.to_owned(), robot };
+                snapshot = Arc::new(snapshot.with(&[enabled]));
+            }
+        }
+        let mut groups: Vec<Arc<str>> = groups.into_iter().map(Arc::from).collect();
+        groups.extend_from_slice(self.groups_of(login));
+        groups.sort();
+        groups.dedup();
+        let method = if home.is_some() { CredentialKind::Robot } else { CredentialKind::ApiKey };
+        let who = Identity {
+            subject: CallSubject::of_name(login),
+            groups,
+            method,
+            ..Identity::anonymous()
+        };
+        Some(self.report_scope_in(&snapshot, &who))
+    }
+
+    fn report_scope_in(&self, snapshot: &ProjectSnapshot, who: &Identity) -> Vec<ScopeRule> {
         let everything = || vec![ScopeRule { pattern: "**".to_owned(), except: Vec::new() }];
         let rules = match &self.basis {
             _ if !matches!(who.rights, CredentialRights::OfUser) => return Vec::new(),
@@ -25,8 +75,8 @@ impl AccessPolicy {
         if rules.admin.grants(who, RepositoryAction::ReportUse, &mut |it| it.is_empty()) {
             return everything();
         }
-        let (mut scope, snapshot) = (rules.report_scope(who), self.projects.current());
-        scope.extend(snapshot.projects().flat_map(|project| in_project(&snapshot, project, who)));
+        let mut scope = rules.report_scope(who);
+        scope.extend(snapshot.projects().flat_map(|project| in_project(snapshot, project, who)));
         scope
     }
 }

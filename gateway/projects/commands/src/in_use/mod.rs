@@ -112,7 +112,8 @@ fn list_sources(client: &ApiClient) -> anyhow::Result<CommandReport> {
         let [name, time, images, missing, reporter] =
             ["name", "reportedAt", "images", "missing", "reporter"].map(|key| &source[key]);
         let state = if time.is_null() { "no report yet" } else { "ok" };
-        let state = json!(if source["silent"] == true { "silent" } else { state });
+        let state = if source["silent"] == true { "silent" } else { state };
+        let state = json!(if source["scope"][0].is_null() { "revoked" } else { state });
         let scope: Value = entries(&source["scope"]).map(|it| it["pattern"].clone()).collect();
         [name, &state, time, images, missing, reporter, &scope].map(cell)
     });

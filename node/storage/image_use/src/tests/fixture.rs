@@ -95,6 +95,7 @@ pub(super) fn listing(source: &str) -> UseReport {
         step: ReportStep::Begin,
         source: source.to_owned(),
         reporter: "robot".to_owned(),
+        login_groups: None,
         scope: vec![ScopeRule { pattern: "**".to_owned(), except: vec!["other".to_owned()] }],
         ticket: random_id(),
         images: Vec::new(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use zot_contract::{
-    CallContext, RegistryError, ReportStep, UseReport,
+    CallContext, RegistryError, ReportStep, ScopeRule, UseReport,
     suite::{
         SuiteClient,
         content::{self, ManifestBuilder},
@@ -255,4 +255,43 @@ async fn a_source_whose_reports_are_too_large_pauses_retention() {
         node.finish(&node.begin("prod").await.unwrap(), &many).await.unwrap_err();
         assert_eq!(node.collect().await, 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_grant_ends_the_pause_at_once_and_the_protection_after_the_grace_period() {
+    let elsewhere = vec![ScopeRule { pattern: "other".to_owned(), except: Vec::new() }];
+    // A listing changes the scope too, and its report may never come.
+    for (step, scope) in [
+        (ReportStep::Rescope, Vec::new()),
+        (ReportStep::Rescope, elsewhere.clone()),
+        (ReportStep::Begin, elsewhere),
+    ] {
+        let node = TestNode::on(engine_on(empty_rows().await, Duration::ZERO), DAY);
+        node.client.push_image(1, &["unused"]).await;
+        node.client.push_image(2, &["v1"]).await;
+        node.report("prod", &[used(Some("v1"), None)]).await;
+        let sources = scope.len();
+        node.tracker.report(&UseReport { step, scope, ..listing("prod") }).await.unwrap();
+        node.collect().await;
+        assert_eq!(node.client.tags().await, ["v1"]);
+        sleep(DAY).await;
+        node.collect().await;
+        assert_eq!(node.client.resolve("v1").await, None);
+        assert_eq!(node.tracker.sources().await.unwrap().len(), sources);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grant_that_comes_back_pauses_retention_until_the_next_report() {
+    let node = TestNode::on(engine_on(empty_rows().await, Duration::ZERO), DAY);
+    node.client.push_image(1, &["v1"]).await;
+    node.report("prod", &[used(Some("v1"), None)]).await;
+    let granted = UseReport { step: ReportStep::Rescope, ..listing("prod") };
+    let revoked = UseReport { scope: Vec::new(), ..granted.clone() };
+    let foreign = UseReport { reporter: "other".to_owned(), ..revoked.clone() };
+    for (change, applies) in [(revoked, true), (granted, true), (foreign, false)] {
+        assert_eq!(node.tracker.report(&change).await.unwrap().is_some(), applies);
+    }
+    sleep(DAY).await;
+    assert_eq!([node.collect().await, node.collect().await], [1, 1]);
 }

@@ -4,8 +4,7 @@ use std::{mem::take, sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 use zot_contract::{
-    PageRequest, RegistryError, ReportStep, ReportedImage,
-    UseReport,
+    PageRequest, RegistryError, ReportStep, ReportedImage, UseReport,
     suite::{SuiteClient, content},
 };
 use zot_ports::{Error, metadata::RawValue};
@@ -19,7 +18,7 @@ use super::{
     faulty_rows::FaultyRows,
     fixture::{DAY, TestNode, empty_rows, engine_on, listing, used},
 };
-use crate::UseTracker;
+use crate::{UseTracker, record::UseSourceRow, room::check_room};
 
 fn used_in(repository: &str) -> ReportedImage {
     ReportedImage { repository: content::repository(repository), ..used(Some("v1"), None) }
@@ -150,4 +149,22 @@ async fn one_account_cannot_take_the_room_of_all_sources() {
         .report(&UseReport { reporter: "other".to_owned(), ..listing("prod") })
         .await
         .unwrap();
+}
+
+#[test]
+fn neither_many_robots_nor_many_projects_take_the_room_of_all_sources() {
+    let mut rows = Vec::new();
+    let fill = |project| {
+        let before = rows.len();
+        loop {
+            let name = rows.len().to_string();
+            let report =
+                UseReport { reporter: format!("robot+{project}+{name}"), ..listing(&name) };
+            if check_room(&rows, &report).is_err() {
+                return rows.len() - before;
+            }
+            rows.push((name, UseSourceRow { reporter: report.reporter, ..Default::default() }));
+        }
+    };
+    assert_eq!(Vec::from_iter((0..54).map(fill)), [&[250; 3][..], &[5; 50], &[0]].concat());
 }

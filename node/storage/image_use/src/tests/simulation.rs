@@ -1,12 +1,7 @@
 //! Races deployments, reports and two collectors, on nodes with different clocks whose database calls
 //! stall and fail, and whose work is cut off. There is no grace period.
 
-use std::{
-    cell::RefCell,
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{cell::RefCell, collections::HashSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -215,10 +210,7 @@ impl ImageUsage for WithoutPause {
         self.0.has_sources().await
     }
 
-    async fn used_manifests(
-        &self,
-        name: &RepositoryName,
-    ) -> zot_ports::Result<UsedManifests> {
+    async fn used_manifests(&self, name: &RepositoryName) -> zot_ports::Result<UsedManifests> {
         self.0.used_manifests(name).await
     }
 

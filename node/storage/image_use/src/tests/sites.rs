@@ -48,7 +48,8 @@ impl OtherSites for FailingSite {
 
 async fn node_beside(fails_after: Duration) -> (TestNode, Arc<dyn OtherSites>) {
     let node = TestNode::start().await;
-    let site: Arc<dyn OtherSites> = Arc::new(FailingSite { fails_after, is_connected: true.into() });
+    let site: Arc<dyn OtherSites> =
+        Arc::new(FailingSite { fails_after, is_connected: true.into() });
     node.tracker.connect(Arc::downgrade(&site));
     node.client.push_image(1, &["v1", "v2", "v3"]).await;
     (node, site)

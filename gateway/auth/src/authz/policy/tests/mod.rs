@@ -76,6 +76,7 @@ fn texts(list: &Value) -> Vec<String> {
 fn written_actions(list: &Value) -> Vec<RepositoryAction> {
     ACTIONS
         .into_iter()
+        .chain([RepositoryAction::ReportUse])
         .filter(|action| elements(list).iter().any(|word| word == action.as_str()))
         .collect()
 }

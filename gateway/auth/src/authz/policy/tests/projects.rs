@@ -1,6 +1,7 @@
 //! The file's rules together with projects.
 
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use zot_contract::UseSource;
 use zot_projects::{
     ProjectAction, ProjectActions, ProjectChange, ProjectSnapshot, ProjectsConfig, RobotAccount,
 };
@@ -114,4 +115,19 @@ fn nobody_can_grant_more_than_they_hold() {
         }
     }
     assert!((50..250).contains(&covered), "{covered} grants were covered");
+}
+
+#[test]
+fn a_source_keeps_the_groups_of_its_login_and_in_doubt_its_scope() {
+    let reporters = json!({"policies": [{"groups": ["fleet"], "actions": ["reportUse"]}]});
+    let (policy, who) =
+        (policy(&json!({"repositories": {"app": reporters}})), user("bob", &["fleet"]));
+    let rules = |reporter: &str, login_groups| {
+        let source = UseSource { reporter: reporter.into(), login_groups, ..Default::default() };
+        policy.source_scope(&source).map(|scope| scope.len())
+    };
+    assert_eq!(rules("bob", policy.login_groups(&who)), Some(1));
+    assert_eq!(rules("bob", policy.login_groups(&user("bob", &[]))), Some(0));
+    assert_eq!(rules("bob", None), None, "it was restored");
+    assert_eq!(rules("robot+a+ci", policy.login_groups(&who)), None, "the projects are lost");
 }
