@@ -4,8 +4,8 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use zot_contract::{
     CallContext, ListPage, ManifestCollisionPolicy, NAMED_WORKLOADS_MAX, PAGE_ENTRIES_MAX,
-    PageRequest, ProjectRowWrite, Registry, RegistryCall, RegistryError, RegistryGate, Result,
-    UseReport, UseSource, UsedImage, UserName,
+    PageRequest, Registry, RegistryCall, RegistryError, RegistryGate, ReportStep, Result,
+    UseReport, UseSource, UsedImage,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
@@ -14,7 +14,7 @@ use zot_storage::{
     tables::{ImageUseTable, rows::ImageUseRow},
 };
 
-use crate::{UseTracker, grants::has_new_action, tally::UseTally};
+use crate::{UseTracker, refused, tally::UseTally};
 
 /// When to retry a deletion for which another site did not respond.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -32,6 +32,18 @@ impl UseTracker {
     /// Returns `registry` with the calls for images in use.
     pub fn around(self: &Arc<Self>, registry: Arc<dyn Registry>) -> Arc<dyn Registry> {
         Arc::new(UsedImageGate { registry, tracker: Arc::clone(self) })
+    }
+
+    #[boxed]
+    pub(crate) async fn report(&self, report: &UseReport) -> Result<Option<UseSource>> {
+        report.validate().map_err(refused)?;
+        let row = match report.step {
+            ReportStep::Begin => Some(self.begin(report).await?),
+            ReportStep::Replace => Some(self.replace(report).await?),
+            ReportStep::Remove => self.remove(&report.source).await?,
+            ReportStep::Rescope => self.rescope(report).await?,
+        };
+        Ok(row.map(|row| self.describe(&report.source, row)).transpose()?)
     }
 
     /// Fails if workloads need a tag, a manifest or a blob. Other sites count, because deletions
@@ -169,17 +181,5 @@ impl RegistryGate for UsedImageGate {
     ) -> Result<()> {
         self.tracker.check_deletion(cx, repository, &(*digest).into()).await?;
         self.registry.delete_blob(cx, repository, digest).await
-    }
-
-    async fn write_project_rows(
-        &self,
-        cx: &CallContext,
-        keeper: &UserName,
-        writes: &[ProjectRowWrite],
-    ) -> Result<bool> {
-        if writes.iter().any(|write| write.value.as_deref().is_some_and(has_new_action)) {
-            self.tracker.require_format().await?;
-        }
-        self.registry.write_project_rows(cx, keeper, writes).await
     }
 }

@@ -6,13 +6,14 @@
 //! | `sources.rs`, `record.rs`, `scope.rs` | the sources, their repositories, and the epoch that orders reports |
 //! | `writer.rs` | lets one report of a source write at a time |
 //! | `report.rs`, `entries.rs` | stores the differences of a report |
+//! | `room.rs`, `retirement.rs` | limit the sources, remove them, and apply changed grants |
 //! | `recovery.rs` | restores tags, and finds missing images |
 //! | `tally.rs` | sums up the reports for a repository |
 //! | `approval.rs` | makes removals wait for reports |
 //! | `sites.rs` | the use at other replication sites |
 //! | `gate.rs` | serves the calls, and refuses deletions |
 //! | `backup.rs` | the rows in backups |
-//! | `grants.rs` | keeps the new actions from earlier releases |
+//! | `grants.rs` | finds grants that prevent a downgrade |
 
 mod approval;
 mod backup;
@@ -23,6 +24,8 @@ mod metrics;
 mod record;
 mod recovery;
 mod report;
+mod retirement;
+mod room;
 mod scope;
 mod sites;
 mod sources;

@@ -1,18 +1,13 @@
 //! Races deployments, reports and two collectors, on nodes with different clocks whose database calls
 //! stall and fail, and whose work is cut off. There is no grace period.
 
-use std::{
-    cell::RefCell,
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{cell::RefCell, collections::HashSet, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 use zot_contract::{ReportedImage, Result};
 use zot_macros::boxed;
-use zot_maintenance::{ImageUsage, ProposedRemoval};
+use zot_maintenance::{ImageUsage, ProposedRemoval, UsedManifests};
 use zot_oci::{Digest, ManifestReference, RepositoryName};
 use zot_services::SeededRandom;
 
@@ -215,10 +210,7 @@ impl ImageUsage for WithoutPause {
         self.0.has_sources().await
     }
 
-    async fn used_manifests(
-        &self,
-        name: &RepositoryName,
-    ) -> zot_ports::Result<HashMap<Digest, u64>> {
+    async fn used_manifests(&self, name: &RepositoryName) -> zot_ports::Result<UsedManifests> {
         self.0.used_manifests(name).await
     }
 
@@ -230,7 +222,7 @@ impl ImageUsage for WithoutPause {
         let used = self.used_manifests(name).await?;
         Ok(proposed
             .into_iter()
-            .filter(|it| !used.contains_key(&it.digest))
+            .filter(|it| !used.workloads.contains_key(&it.digest))
             .map(|it| it.reference)
             .collect())
     }
