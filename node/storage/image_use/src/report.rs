@@ -168,7 +168,7 @@ impl UseTracker {
                 workloads.extend(image.workloads.iter().map(String::as_str));
                 workloads.extend(image.workloads.is_empty().then_some(""));
                 if target.is_some() && digest != target {
-                    // So it does if the runtime knows it by the digest of another registry.
+                    // The runtime may report an upstream's digest, so record the tag's manifest too.
                     reported.entry((None, target)).or_default();
                 }
                 if self.stores.is_here(name) {
