@@ -1,6 +1,6 @@
 //! Runs CPU-heavy work off the threads that serve requests, and on at most half of the cores.
 
-use std::{thread::available_parallelism, time::Duration};
+use std::thread::available_parallelism;
 
 use zot_contract::RegistryError;
 use zot_runtime::{
@@ -10,16 +10,9 @@ use zot_runtime::{
 
 use crate::SearchUnavailable;
 
-/// When to try again if a queue is full.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
-
 /// Waits for a permit. A full queue is overload, and no internal error.
 pub(crate) async fn take_turn(turns: &FairSemaphore) -> zot_contract::Result<FairPermit> {
-    turns.acquire().await.map_err(|full| RegistryError::Unavailable {
-        what: "capacity",
-        retry_after: RETRY_AFTER,
-        source: full.into(),
-    })
+    turns.acquire().await.map_err(RegistryError::overloaded)
 }
 
 /// Limits the jobs that run at a time. The others wait, so that cores are left for pulls and pushes.

@@ -24,7 +24,6 @@ const RESPONSES_MIN: usize = 4;
 const OVERTAKEN_MAX: usize = 4 * READS_MAX;
 /// The longest wait. containerd waits 30 s for a response.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Limits the reads in progress at one member.
 pub(super) struct ReadWindow {
@@ -46,11 +45,9 @@ impl ReadWindow {
     pub(super) async fn enter(&self) -> Result<FairPermit> {
         match timeout(WAIT_MAX, self.permits.acquire()).await {
             Ok(Ok(permit)) => Ok(permit),
-            _ => Err(RegistryError::Unavailable {
-                what: "capacity",
-                retry_after: RETRY_AFTER,
-                source: "too many reads are waiting for an overloaded node".into(),
-            }),
+            _ => {
+                Err(RegistryError::overloaded("too many reads are waiting for an overloaded node"))
+            }
         }
     }
 

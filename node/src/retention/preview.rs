@@ -84,7 +84,7 @@ impl RetentionPreviews {
         if proposed.is_none() && preview.file_rules.is_empty() && preview.project_rules.is_empty() {
             return Ok(preview);
         }
-        let _turn = self.turns.acquire().await.map_err(RegistryError::internal)?;
+        let _turn = self.turns.acquire().await.map_err(RegistryError::overloaded)?;
         let RetentionPlan { decisions, freed, hold } =
             RetentionPlan::compute(retention, &rules, name).await?;
         preview.held_until_unix_ms = held_until(hold, &decisions);

@@ -370,6 +370,12 @@ impl RegistryError {
         Self::Internal(source.into())
     }
 
+    /// Creates the error for a queue that is full, or in which a call has waited too long.
+    pub fn overloaded(source: impl Into<BoxError>) -> Self {
+        let retry_after = Duration::from_secs(5);
+        Self::Unavailable { what: "capacity", retry_after, source: source.into() }
+    }
+
     /// Creates the error for a manifest whose descriptor has the wrong size.
     pub fn wrong_size(described: &Descriptor, stored: u64) -> Self {
         let Descriptor { digest, size, .. } = described;

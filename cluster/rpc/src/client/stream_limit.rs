@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use zot_contract::{BoxError, RegistryError, Result};
+use zot_contract::{RegistryError, Result};
 use zot_runtime::fairness::{FairLimits, FairPermit, FairSemaphore, FlowClass, RequestFlow};
 
 use crate::transport::STREAMS_MAX;
@@ -15,7 +15,6 @@ const SHARED_STREAMS: usize = STREAMS_MAX as usize * 7 / 10;
 const RESERVED_STREAMS: usize = 128;
 /// The longest wait for a stream. containerd waits 30 s for a response.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Limits the calls that wait for a node's response. Clones share the limit.
 #[derive(Clone)]
@@ -32,11 +31,11 @@ impl StreamLimit {
         if RequestFlow::current().class == FlowClass::Exempt {
             return Ok(None);
         }
-        let source: BoxError = match timeout(deadline.min(WAIT_MAX), self.0.acquire()).await {
-            Ok(Ok(permit)) => return Ok(Some(permit)),
-            Ok(Err(full)) => full.into(),
-            Err(_) => "timed out in the queue for an overloaded node".into(),
-        };
-        Err(RegistryError::Unavailable { what: "capacity", retry_after: RETRY_AFTER, source })
+        match timeout(deadline.min(WAIT_MAX), self.0.acquire()).await {
+            Ok(permit) => permit.map(Some).map_err(RegistryError::overloaded),
+            Err(_) => {
+                Err(RegistryError::overloaded("timed out in the queue for an overloaded node"))
+            }
+        }
     }
 }

@@ -15,7 +15,6 @@ const CHANGES_MAX: usize = 160;
 const CHANGES_RESERVED: usize = 32;
 /// The longest wait. A gateway waits 30 s for most calls.
 const WAIT_MAX: Duration = Duration::from_secs(20);
-const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The changes of one store. Clones share the limit.
 #[derive(Debug, Clone)]
@@ -42,11 +41,7 @@ impl ChangeLimit {
         let running = spawn_admitted(admission, |admitted| async move {
             match admitted {
                 Ok(Ok(_permit)) => change.await,
-                _ => Err(RegistryError::Unavailable {
-                    what: "capacity",
-                    retry_after: RETRY_AFTER,
-                    source: "too many changes are waiting".into(),
-                }),
+                _ => Err(RegistryError::overloaded("too many changes are waiting")),
             }
         });
         running.await.map_err(RegistryError::internal)?

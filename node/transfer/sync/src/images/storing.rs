@@ -96,7 +96,7 @@ impl UpstreamImages {
     ) -> Result<(), RegistryError> {
         // Each registry has its own turns: one that hangs does not hold up the images of others.
         let Some(first) = sources.first() else { return Ok(()) };
-        let _turn = first.upstream.copies.acquire().await.map_err(RegistryError::internal)?;
+        let _turn = first.upstream.copies.acquire().await.map_err(RegistryError::overloaded)?;
         for blob in &manifest.blobs {
             self.ensure_blob(repository, &blob.digest, sources).await?;
         }
