@@ -53,7 +53,8 @@ async fn check_sources(services: &GatewayServices) -> Result<()> {
         // Each scope takes a pass over all projects.
         yield_now().await;
         let granted = access.policy().source_scope(&source);
-        let Some(change) = granted.and_then(|scope| change_of(source, scope)) else { continue };
+        let change = granted.and_then(|it| change_of(source, it, access.policy().rules_digest()));
+        let Some(change) = change else { continue };
         match services.registry.report_use(&cx(), &change).await {
             Ok(None) => {}
             Ok(Some(UseSource { name, reporter, scope, .. })) => {
@@ -69,14 +70,23 @@ async fn check_sources(services: &GatewayServices) -> Result<()> {
     Ok(())
 }
 
-fn change_of(source: UseSource, scope: Vec<ScopeRule>) -> Option<UseReport> {
+fn change_of(source: UseSource, scope: Vec<ScopeRule>, rules_digest: u64) -> Option<UseReport> {
+    let has_other_rules = source.rules_digest != rules_digest;
     let UseSource { name: source, reporter, login_groups, scope: stored, .. } = source;
     let step = ReportStep::Rescope;
-    let mut change =
-        UseReport { step, source, reporter, login_groups, scope, ticket: 0, images: Vec::new() };
+    let mut change = UseReport {
+        step,
+        source,
+        reporter,
+        login_groups,
+        rules_digest,
+        scope,
+        ticket: 0,
+        images: Vec::new(),
+    };
     // Too many new grants must not preserve a revoked one.
     if change.validate().is_err() {
         change.scope.retain(|rule| stored.iter().any(|it| it.pattern == rule.pattern));
     }
-    (change.scope != stored).then_some(change)
+    (change.scope != stored || has_other_rules).then_some(change)
 }

@@ -37,6 +37,8 @@ pub struct UseReport {
     /// The groups that came with its login, as a JSON list, if they are known. Gateways need them to
     /// work out its grants between reports.
     pub login_groups: Option<String>,
+    /// Identifies the configuration of the gateway that has worked out the scope.
+    pub rules_digest: u64,
     /// The repositories that the source protects. One matching rule is enough.
     pub scope: Vec<ScopeRule>,
     /// A random number that ties [`ReportStep::Replace`] to its [`ReportStep::Begin`]. With zero,
@@ -55,8 +57,8 @@ pub enum ReportStep {
     Replace,
     /// Removes the source, whoever its reporter is. Its images stay for the grace period.
     Remove,
-    /// The grants of the reporter have changed: replaces only the scope of an existing source. The
-    /// images that leave it stay for the grace period.
+    /// The grants of the reporter have changed: replaces only the scope of an existing source, and
+    /// its `rules_digest`. The images that leave the scope stay for the grace period.
     Rescope,
 }
 
@@ -93,6 +95,8 @@ pub struct UseSource {
     pub reporter: String,
     /// See [`UseReport::login_groups`].
     pub login_groups: Option<String>,
+    /// See [`UseReport::rules_digest`].
+    pub rules_digest: u64,
     /// The repositories that it protects; none if its account has lost all grants.
     pub scope: Vec<ScopeRule>,
     /// The time of its last report; nothing before the first one, and after a restore.

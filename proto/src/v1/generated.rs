@@ -656,6 +656,8 @@ pub struct UseReport {
     pub images: ::prost::alloc::vec::Vec<ReportedImage>,
     #[prost(string, optional, tag = "7")]
     pub login_groups: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(fixed64, tag = "8")]
+    pub rules_digest: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScopeRule {
@@ -711,6 +713,8 @@ pub struct UseSource {
     pub missing_images: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, optional, tag = "11")]
     pub login_groups: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(fixed64, tag = "12")]
+    pub rules_digest: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindUsedImagesRequest {

@@ -1,9 +1,7 @@
 //! A source follows the grants of its account, also if it never reports again.
 
-use std::fs;
-
 use serde_json::{Value, json};
-use zot_tests::{PASSWORDS, Sandbox, in_each_shape, shapes::Shape, wait};
+use zot_tests::{in_each_shape, shapes::Shape, wait};
 
 use super::{assert_has, run, used};
 use crate::{
@@ -64,21 +62,57 @@ async fn projects_revoke(shape: Shape) {
 
 in_each_shape!(a_source_loses_what_a_project_revokes, projects_revoke);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_source_loses_what_the_file_revokes_and_frees_its_name() {
-    let rules = json!({
-        "adminPolicy": {"users": ["root"], "actions": ["read", "create", "update", "delete", "reportUse"]},
-        "groups": {"fleet": {"users": ["bob"]}},
-        "repositories": {"app": {"policies": [{"groups": ["fleet"], "actions": ["reportUse"]}]}},
-    });
-    let builder = Sandbox::builder().set("/http/auth/htpasswd/path", PASSWORDS);
-    let sandbox = builder.set("/http/accessControl", rules).start().await;
-    let (api, empty) = (DescribedApi::of(sandbox.client()).await, json!({"images": []}));
-    api.send(BOB, "PUT /in-use/sources/prod", &empty).await.expect(200);
-    until_scope(&api, &["app"]).await;
-    let file = sandbox.config_file();
-    fs::write(&file, fs::read_to_string(&file).unwrap().replace("\"bob\"", "\"alice\"")).unwrap();
+async fn deleted_project(shape: Shape) {
+    let registry = shape.start(settings(json!({}))).await;
+    let api = DescribedApi::of(registry.client()).await;
+    api.send(ROOT, "POST /projects", &json!({"name": "shop"})).await.expect(201);
+    let robot = json!({"name": "prod", "scopes": [{"actions": ["reportUse"]}]});
+    let robot = api.send(ROOT, "POST /projects/shop/robots", &robot).await.expect(201).json();
+    let login = ("robot+shop+prod", robot["secret"].as_str().unwrap());
+    api.send(login, "PUT /in-use/sources/prod", &json!({"images": []})).await.expect(200);
+    until_scope(&api, &["shop/**"]).await;
+    api.send(ROOT, "DELETE /projects/shop", &Value::Null).await.expect(204);
     until_scope(&api, &[]).await;
-    doctor::assert_finds(&sandbox.url(), "warning revoked-source", "has lost `reportUse`").await;
-    api.send(ROOT, "PUT /in-use/sources/prod", &empty).await.expect(200);
+    doctor::assert_finds(&registry.url(), "warning revoked-source", "has lost `reportUse`").await;
 }
+
+in_each_shape!(a_source_is_revoked_with_the_project_of_its_robot, deleted_project);
+
+/// The file's grants to `bob` change, and those of a project to a robot.
+async fn file_changes(shape: Shape) {
+    let bob = json!({"policies": [{"users": ["bob"], "actions": ["reportUse"]}]});
+    let rules = "/http/accessControl/repositories";
+    let registry =
+        shape.start(settings(json!({})).set(rules, json!({"app": bob, "lib": bob}))).await;
+    let (api, empty) = (DescribedApi::of(registry.client()).await, json!({"images": []}));
+    api.send(ROOT, "POST /projects", &json!({"name": "shop"})).await.expect(201);
+    let robot = json!({"name": "prod", "scopes": [{"actions": ["reportUse"]}]});
+    let robot = api.send(ROOT, "POST /projects/shop/robots", &robot).await.expect(201).json();
+    let login = ("robot+shop+prod", robot["secret"].as_str().unwrap());
+    api.send(login, "PUT /in-use/sources/robot", &empty).await.expect(200);
+    api.send(BOB, "PUT /in-use/sources/bob", &empty).await.expect(200);
+    let sources = async || {
+        api.send(ROOT, "GET /in-use/sources", &Value::Null).await.expect(200).json()["sources"]
+            .take()
+    };
+
+    // A new grant shows that a gateway has checked the sources, which it does by name.
+    let reporter = json!({"policies": [{"users": [login.0], "actions": ["reportUse"]}]});
+    registry.reconfigure(&[(rules, json!({"app": bob, "new": reporter}))], &[]).await;
+    wait::until("the new grant applies", async || {
+        sources().await[1]["scope"][0]["pattern"] == "new"
+    })
+    .await;
+    until_scope(&api, &["app", "lib"]).await;
+    api.send(BOB, "PUT /in-use/sources/bob", &empty).await.expect(200);
+    until_scope(&api, &["app"]).await;
+
+    // The robot has not reported since the file changed, and its project can still revoke.
+    let narrowed = json!({"scopes": [{"actions": ["read"]}]});
+    api.send(ROOT, "PATCH /projects/shop/robots/prod", &narrowed).await.expect(200);
+    let only_new = json!([{"pattern": "new", "except": []}]);
+    wait::until("the project's grant is gone", async || sources().await[1]["scope"] == only_new)
+        .await;
+}
+
+in_each_shape!(a_file_takes_a_grant_away_only_with_the_next_report, file_changes);

@@ -65,6 +65,12 @@ impl SharedSection {
     }
 }
 
+/// Returns all settings from which a gateway works out permissions, without secrets.
+#[must_use]
+pub fn permission_settings(config: &Config) -> Value {
+    json!([config.http.has_logins(), config.http.access_control.show(), config.projects.show()])
+}
+
 /// Returns some settings of each store that has any, by the store's path.
 fn of_stores(config: &Config, settings: impl Fn(&StoreConfig) -> Option<Value>) -> Value {
     let mut all = Map::new();

@@ -177,6 +177,7 @@ pub(super) fn empty_report(
         source,
         reporter,
         login_groups,
+        rules_digest: call.access.policy().rules_digest(),
         scope: Vec::new(),
         ticket: 0,
         images: Vec::new(),

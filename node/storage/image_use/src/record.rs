@@ -11,6 +11,8 @@ use zot_ports::{Error, Result, metadata::RawValue};
 pub(crate) struct UseSourceRow {
     pub(crate) reporter: String,
     pub(crate) login_groups: Option<String>,
+    #[serde(default)]
+    pub(crate) rules_digest: u64,
     /// The patterns of each rule as JSON, the exceptions last.
     pub(crate) scope: String,
     /// The epoch in which the listing of its last complete report began.

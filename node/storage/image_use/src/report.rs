@@ -73,6 +73,7 @@ impl UseTracker {
                 row.set_scope(&scope);
             }
             row.login_groups.clone_from(&report.login_groups);
+            row.rules_digest = report.rules_digest;
             change(&mut row)?;
             Ok(self.rows().apply([key.put_if(unchanged, &row.encode())]).await?.then_some(row))
         })

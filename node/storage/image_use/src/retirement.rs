@@ -44,7 +44,7 @@ impl UseTracker {
         Ok(Some(last))
     }
 
-    /// Gives a source the current grants of its account. Returns nothing if that is no change.
+    /// Gives a source the current grants of its account. Returns nothing if its scope stays.
     pub(crate) async fn rescope(&self, report: &UseReport) -> Result<Option<UseSourceRow>> {
         let scope = scope::encode(&report.scope);
         self.scopes.compile(&scope)?;
@@ -55,14 +55,18 @@ impl UseTracker {
             let mut row = UseSourceRow::decode(&stored)?;
             let is_same_login =
                 row.reporter == report.reporter && row.login_groups == report.login_groups;
-            if !is_same_login || row.removed_unix_ms.is_some() || row.scope == scope {
+            let is_changed = row.scope != scope;
+            let is_current = !is_changed && row.rules_digest == report.rules_digest;
+            if !is_same_login || row.removed_unix_ms.is_some() || is_current {
                 return Ok(Some(None));
             }
-            row.set_scope(&scope);
-            row.revoked_unix_ms = report.scope.is_empty().then(|| self.now_unix_ms());
-            Result::Ok(
-                self.rows().apply([stored.replace(&row.encode())]).await?.then_some(Some(row)),
-            )
+            row.rules_digest = report.rules_digest;
+            if is_changed {
+                row.set_scope(&scope);
+                row.revoked_unix_ms = report.scope.is_empty().then(|| self.now_unix_ms());
+            }
+            let is_written = self.rows().apply([stored.replace(&row.encode())]).await?;
+            Result::Ok(is_written.then_some(is_changed.then_some(row)))
         });
         let Some(row) = changing.await? else { return Ok(None) };
         self.release_stray_images(&report.source, &row).await?;

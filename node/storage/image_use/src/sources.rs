@@ -52,6 +52,7 @@ impl UseTracker {
             name: name.to_owned(),
             reporter: row.reporter,
             login_groups: row.login_groups,
+            rules_digest: row.rules_digest,
             scope: scope::decode(&row.scope)?,
             reported_unix_ms: row.reported_unix_ms,
             is_silent,

@@ -36,6 +36,7 @@ pub struct AccessPolicy {
     basis: AccessPolicyMode,
     private: PrivateUpstreams,
     projects: ProjectDirectory,
+    rules_digest: u64,
 }
 
 #[derive(Debug, Default)]

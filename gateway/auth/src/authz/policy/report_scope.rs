@@ -3,6 +3,8 @@
 
 use std::{cell::RefCell, sync::Arc};
 
+use sha2::{Digest as _, Sha256};
+use zot_config::{Config, shared_sections::permission_settings};
 use zot_contract::{CallSubject, LOGIN_GROUPS_BYTES_MAX, ScopeRule, UseSource};
 use zot_projects::{
     ProjectAction, ProjectChange, ProjectEntry, ProjectSnapshot, RelativePatterns, RobotAccount,
@@ -16,6 +18,17 @@ use crate::{
 };
 
 impl AccessPolicy {
+    /// Notes the configuration that the policy is from.
+    pub(crate) fn with_rules_digest(self, config: &Config) -> Self {
+        let digest = Sha256::digest(permission_settings(config).to_string());
+        Self { rules_digest: digest.first_chunk().map_or(0, |it| u64::from_be_bytes(*it)), ..self }
+    }
+
+    /// Identifies the configuration that the policy is from, for [`Self::source_scope`].
+    pub fn rules_digest(&self) -> u64 {
+        self.rules_digest
+    }
+
     /// The repositories on which `who` has `reportUse`.
     pub fn report_scope(&self, who: &Identity) -> Vec<ScopeRule> {
         self.report_scope_in(&self.projects.current(), who)
@@ -61,7 +74,11 @@ impl AccessPolicy {
             method,
             ..Identity::anonymous()
         };
-        Some(self.report_scope_in(&snapshot, &who))
+        let granted = self.report_scope_in(&snapshot, &who);
+        // Another configuration has granted the scope, and this one may be stale or a mistake.
+        let is_in_doubt = source.rules_digest != self.rules_digest
+            && source.scope.iter().any(|rule| !granted.contains(rule));
+        (!is_in_doubt).then_some(granted)
     }
 
     fn report_scope_in(&self, snapshot: &ProjectSnapshot, who: &Identity) -> Vec<ScopeRule> {

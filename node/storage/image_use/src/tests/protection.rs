@@ -282,6 +282,17 @@ async fn a_lost_grant_ends_the_pause_at_once_and_the_protection_after_the_grace_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_revoked_source_frees_its_name() {
+    let node = TestNode::start().await;
+    node.report("prod", &[]).await;
+    let foreign = UseReport { reporter: "other".to_owned(), ..listing("prod") };
+    node.tracker.report(&foreign).await.unwrap_err();
+    let revoked = UseReport { step: ReportStep::Rescope, scope: Vec::new(), ..listing("prod") };
+    node.tracker.report(&revoked).await.unwrap();
+    assert_eq!(node.tracker.report(&foreign).await.unwrap().unwrap().reporter, "other");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_grant_that_comes_back_pauses_retention_until_the_next_report() {
     let node = TestNode::on(engine_on(empty_rows().await, Duration::ZERO), DAY);
     node.client.push_image(1, &["v1"]).await;
