@@ -2,13 +2,18 @@
 
 use std::{str::FromStr, time::Duration};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    future::ready,
+    stream::{self, BoxStream},
+};
 use tokio::time::Instant;
 use zot_admin::CheckedRule;
 use zot_auth::authz::RepositoryAction;
 use zot_cluster::{GrantedActions, GrantedRights};
 use zot_contract::{
-    BoxError, CallContext, NAMED_WORKLOADS_MAX, RegistryError, Result, UsedImage, list_all,
+    BoxError, CallContext, ListPage, NAMED_WORKLOADS_MAX, PageRequest, RegistryError, Result,
+    UsedImage, list_pages,
 };
 use zot_macros::boxed;
 use zot_oci::{Digest, ManifestReference, RepositoryName};
@@ -21,9 +26,13 @@ use crate::{
 };
 
 const REPOSITORIES_AT_A_TIME: usize = 16;
+/// The repositories that are listed at a time. A result page may need few, and each costs a read.
+const LISTED_REPOSITORIES: usize = 64;
 
 /// After this time, a result page ends even if it is short.
 const PAGE_DURATION_MAX: Duration = Duration::from_secs(10);
+
+type RepositoryStream<'a> = BoxStream<'a, Result<RepositoryName>>;
 
 /// A repository, or an image in it.
 struct WantedName(RepositoryName, Option<ManifestReference>);
@@ -35,7 +44,7 @@ struct UseFilter<'a> {
     vulnerability: Option<VulnerabilityLookup>,
     is_blocked: bool,
     /// The repository and the digest at which the result page begins.
-    from: (&'a str, &'a str),
+    from: Option<(RepositoryName, &'a str)>,
 }
 
 impl FromStr for WantedName {
@@ -72,13 +81,13 @@ pub(crate) async fn find_used(
 /// All manifests in use that the client may read, in repositories that begin with `prefix`.
 #[boxed]
 pub(crate) async fn used_digests(call: &HandlerContext<'_>, prefix: &str) -> Result<UsedDigests> {
-    let mut names = used_repositories(call).await?;
-    names.retain(|name| name.as_str().starts_with(prefix));
-    let found = stream::iter(names).map(|name| async move {
+    let names = used_repositories(call, None);
+    let names = names.try_filter(|name| ready(name.as_str().starts_with(prefix)));
+    let found = names.map_ok(|name| async move {
         let used = find_used(call, &name, &[], 0).await?;
         Ok((name, used.into_iter().map(|image| image.digest).collect()))
     });
-    found.buffer_unordered(REPOSITORIES_AT_A_TIME).try_collect().await
+    found.try_buffer_unordered(REPOSITORIES_AT_A_TIME).try_collect().await
 }
 
 /// Returns a result page of at most `limit` images, by repository and digest.
@@ -89,17 +98,22 @@ pub(crate) async fn search_images(
     limit: usize,
 ) -> std::result::Result<UsedImageList, ProjectError> {
     let invalid = ProjectError::Invalid;
-    let from = query.cursor.split_once('@').or(query.cursor.is_empty().then_some(("", "")));
     let from =
-        from.ok_or_else(|| invalid("`cursor` must be the `next` of a result page".to_owned()))?;
+        match query.cursor.as_str() {
+            "" => None,
+            cursor => Some(parse_cursor(cursor).ok_or_else(|| {
+                invalid("`cursor` must be the `next` of a result page".to_owned())
+            })?),
+        };
+    let first = from.as_ref().map(|(name, _)| name);
     let vulnerability = match query.vulnerability.as_str() {
         "" => None,
         id => {
             Some(VulnerabilityLookup::new(call.finder.map(|it| &it.search), id).map_err(invalid)?)
         }
     };
-    let (mut names, reference) = if query.image.is_empty() {
-        (used_repositories(call).await?, None)
+    let (names, reference) = if query.image.is_empty() {
+        (used_repositories(call, first.cloned()), None)
     } else {
         let WantedName(name, reference) = query.image.parse().map_err(|error| {
             invalid(format!(
@@ -111,9 +125,9 @@ pub(crate) async fn search_images(
             let reason = format!("repository `{name}` does not exist, or you may not read it");
             return Err(ProjectError::NotFound(reason));
         }
-        (vec![name], reference)
+        let unless_passed = first.is_none_or(|first| name >= *first).then_some(Ok(name));
+        (stream::iter(unless_passed).boxed(), reference)
     };
-    names.retain(|name| name.as_str() >= from.0);
     let filter = UseFilter { call, reference, vulnerability, is_blocked: query.is_blocked, from };
     let mut page = filter.fill_page(names, limit).await?;
     let mut naming = Vec::new();
@@ -124,12 +138,16 @@ pub(crate) async fn search_images(
     Ok(page)
 }
 
+fn parse_cursor(cursor: &str) -> Option<(RepositoryName, &str)> {
+    let (name, digest) = cursor.split_once('@')?;
+    Some((name.parse().ok()?, digest))
+}
+
 impl UseFilter<'_> {
-    async fn fill_page(&self, names: Vec<RepositoryName>, limit: usize) -> Result<UsedImageList> {
+    async fn fill_page(&self, names: RepositoryStream<'_>, limit: usize) -> Result<UsedImageList> {
         let (mut page, mut workloads) = (UsedImageList::default(), 0);
         let (deadline, mut has_advanced) = (Instant::now() + PAGE_DURATION_MAX, false);
-        let mut found =
-            stream::iter(names).map(|name| self.judge(name)).buffered(REPOSITORIES_AT_A_TIME);
+        let mut found = names.map_ok(|name| self.judge(name)).try_buffered(REPOSITORIES_AT_A_TIME);
         while let Some(images) = found.try_next().await? {
             let is_late = has_advanced && Instant::now() > deadline;
             for (image, is_wanted) in images {
@@ -160,9 +178,9 @@ impl UseFilter<'_> {
             None => None,
         };
         let mut images = find_used(call, &name, digest.as_slice(), 0).await?;
-        images.retain(|it| {
-            name.as_str() != self.from.0 || it.digest.to_string().as_str() >= self.from.1
-        });
+        if let Some((_, first)) = self.from.as_ref().filter(|(first, _)| *first == name) {
+            images.retain(|it| it.digest.to_string().as_str() >= *first);
+        }
         images.sort_by_cached_key(|image| image.digest.to_string());
         let mut judged = Vec::new();
         for used in images {
@@ -185,7 +203,7 @@ impl UseFilter<'_> {
 }
 
 async fn exists(call: &HandlerContext<'_>, name: &RepositoryName) -> Result<bool> {
-    let first = zot_contract::PageRequest::first(1);
+    let first = PageRequest::first(1);
     match call.registry.list_images(&reading(call, name), name, &first).await {
         Err(RegistryError::NameUnknown { .. }) => Ok(false),
         listed => listed.map(|_| true),
@@ -237,20 +255,28 @@ async fn name_workloads(call: &HandlerContext<'_>, images: &mut [UsedImageView])
     Ok(())
 }
 
-async fn used_repositories(call: &HandlerContext<'_>) -> Result<Vec<RepositoryName>> {
+/// The repositories in use that the client may read, by name. They begin with `first`.
+fn used_repositories<'a>(
+    call: &'a HandlerContext<'_>,
+    first: Option<RepositoryName>,
+) -> RepositoryStream<'a> {
     if !call.permit.may_enumerate() {
-        return Ok(Vec::new());
+        return stream::empty().boxed();
     }
-    let cx = &internal_for(call.claims.map(AsRef::as_ref), || GrantedRights::Catalog);
-    let listed =
-        list_all(|page| async move { call.registry.list_used_repositories(cx, &page).await });
-    let mut names: Vec<RepositoryName> = match listed.await {
-        Err(RegistryError::OlderMember { .. }) => Vec::new(),
-        listed => listed?,
-    };
-    names.retain(|name| call.permit.may_read(name));
-    names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
-    Ok(names)
+    let after = first.as_ref().map(|name| name.as_str().into());
+    let request = PageRequest { after, ..PageRequest::first(LISTED_REPOSITORIES) };
+    let pages = list_pages(request, move |page| async move {
+        let cx = internal_for(call.claims.map(AsRef::as_ref), || GrantedRights::Catalog);
+        match call.registry.list_used_repositories(&cx, &page).await {
+            Err(RegistryError::OlderMember { .. }) => {
+                Ok(ListPage { entries: Vec::new(), more: false })
+            }
+            listed => listed,
+        }
+    });
+    let later = pages.map_ok(|names| stream::iter(names).map(Ok)).try_flatten();
+    let all = stream::iter(first.map(Ok)).chain(later);
+    all.try_filter(move |name| ready(call.permit.may_read(name))).boxed()
 }
 
 fn reading(call: &HandlerContext<'_>, name: &RepositoryName) -> CallContext {
