@@ -20,7 +20,7 @@ x-member: &member
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   # Enough for transfers at the default `http.limits`.
-  mem_limit: 4g
+  mem_limit: 6g
 
 # Do not publish their ports: config.json trusts `X-Forwarded-For` from all private addresses, because that of `lb` varies.
 x-gateway: &gateway

@@ -231,7 +231,7 @@ cluster:
     resources:
       requests: {cpu: 250m, memory: 128Mi}
       # Enough for transfers at the default `http.limits`.
-      limits: {memory: 4Gi}
+      limits: {memory: 6Gi}
 
   node:
     # To scale down, remove the last ones from the cluster first: docs/operations/high-availability.md.

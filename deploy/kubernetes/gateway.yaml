@@ -76,7 +76,7 @@ spec:
               exec: {command: ["sleep", "5"]}
           resources:
             limits:
-              memory: 4Gi
+              memory: 6Gi
             requests:
               cpu: 250m
               memory: 128Mi

@@ -24,6 +24,7 @@ use super::{activity::ConnectionActivity, slots::ExtraRequest};
 use crate::{
     guarded_bytes::guarded,
     http::{ConnectionAdmission, Gateway, Health, LoggedBody},
+    transfers::SMALL_BYTES_MAX,
     zero_copy_queue::ZeroCopyQueue,
 };
 
@@ -39,10 +40,15 @@ pub(super) async fn serve_request(
     request: Request<Incoming>,
 ) -> Response<MonitoredBody> {
     let version = request.version();
+    // hyper never shrinks the read buffer of an idle HTTP/1.1 connection.
+    let grows_buffer = version < Version::HTTP_2
+        && request.body().size_hint().exact().is_none_or(|bytes| bytes > SMALL_BYTES_MAX as u64);
     let request =
         request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
     let mut response = gateway.respond(peer, outlet, &exchange, request).await;
     if exchange.0.is_retiring()
+        || grows_buffer
+            && !exchange.0.slot.try_keep_read_buffer(RequestFlow::of_tenant(exchange.0.tenant()))
         || response.status() == StatusCode::SERVICE_UNAVAILABLE
             && is_better_elsewhere(gateway.health(), exchange.0.accepted())
     {

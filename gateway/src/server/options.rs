@@ -57,6 +57,11 @@ impl ServerOptions {
         (self.connections_max / 32).clamp(8, 256)
     }
 
+    /// Returns how many HTTP/1.1 connections may stay open after a large request body.
+    pub(super) fn read_buffers(&self) -> usize {
+        (self.connections_max / 16).max(8)
+    }
+
     /// Lowers the limits on connections to the numbers that the process has file descriptors for.
     #[must_use]
     pub fn within(mut self, descriptors_max: Option<u64>) -> Self {

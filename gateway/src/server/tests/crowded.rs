@@ -96,6 +96,23 @@ async fn a_connection_gives_up_its_slot_with_a_response_that_says_so() {
 }
 
 #[tokio::test]
+async fn only_some_connections_stay_open_with_the_buffer_of_a_large_body() {
+    let mut setup = SandboxSettings::default();
+    setup.server.connections_max = 64;
+    let (sandbox, mut open) = (GatewaySandbox::with(setup).await, Vec::new());
+    // One of the eight buffers is reserved.
+    for (bytes, stays_open) in [(40_000, true); 7].into_iter().chain([(40_000, false), (2, true)]) {
+        let head = format!(
+            "PUT /v2/a/manifests/v1 HTTP/1.1\r\nHost: x\r\nContent-Length: {bytes}\r\n\
+            Content-Type: application/vnd.oci.image.manifest.v1+json\r\n\r\n"
+        );
+        let mut wire = send(&sandbox, &(head + &" ".repeat(bytes))).await;
+        assert_eq!(!wire.read_head().await.contains("connection: close"), stays_open);
+        open.push(wire);
+    }
+}
+
+#[tokio::test]
 async fn a_silent_or_idle_connection_is_closed_to_make_room() {
     join_all(["", PING].map(async |text| {
         let mut setup = one_slot();
