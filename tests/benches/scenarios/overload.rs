@@ -5,13 +5,14 @@
 //! PostgreSQL. The peers keep their metadata in the bucket, so for them it is S3.
 
 use std::{
-    net::Ipv4Addr,
+    io::Write as _,
+    net::{Ipv4Addr, TcpStream},
     ops::Range,
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use serde_json::json;
 use zot_services::{Fault, Postgres, Proxy, S3};
 use zot_tests::{
@@ -47,6 +48,9 @@ const QUIET_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const PULL_REQUESTS: f64 = 4.0;
 /// How long a server takes to write the image layouts of the pushes.
 const SETTLED_AFTER: Duration = Duration::from_secs(12);
+/// The requests that the crawler leaves behind when it disconnects.
+const ABANDONED_REQUESTS: usize = 2000;
+const RECOVERY_MAX: Duration = Duration::from_secs(120);
 
 /// Measures the curve of each server.
 pub(super) fn run(bench: &mut Bench) -> anyhow::Result<()> {
@@ -98,6 +102,8 @@ fn measure_curve(bench: &mut Bench, side: &Side, store: &Proxy) -> anyhow::Resul
         let start = Instant::now() + bench.plan.window;
         start..start + bench.plan.window * length
     };
+    let view = membership_view(side, &server)?;
+    let idle_latency = crawl(&server, 1, Duration::ZERO, &window(1)).quantile(0.5);
     let capacity = crawl(&server, 2 * STORE_CALLS_MAX, Duration::ZERO, &window(1)).rate();
     for load in LOADS {
         let connections = (load * capacity * CRAWLER_INTERVAL.as_secs_f64()).round() as usize;
@@ -122,7 +128,52 @@ fn measure_curve(bench: &mut Bench, side: &Side, store: &Proxy) -> anyhow::Resul
         bench.report.document.overloads.push(row.document());
         bench.report.add(&row)?;
     }
-    Ok(())
+    let recovery = recover(&server, idle_latency)?;
+    let failovers = membership_view(side, &server)? - view;
+    let figures = vec![
+        Figure::time("normal after", "recovery_ms", recovery.as_secs_f64()),
+        Figure::count("failovers", "failovers", failovers as f64),
+    ];
+    let row = ReportRow::new("the crawler leaves", &side.name, figures, json!({}));
+    bench.report.document.overloads.push(row.document());
+    Ok(bench.report.add(&row)?)
+}
+
+/// Returns a number that grows with every failover.
+fn membership_view(side: &Side, server: &Server) -> anyhow::Result<u64> {
+    if !side.is_clustered() {
+        return Ok(0);
+    }
+    let metrics = server.storage_metrics()?.concat();
+    let views = metrics.lines().filter_map(|it| it.strip_prefix("zot_cluster_view ")?.parse().ok());
+    views.max().context("no node has the metric `zot_cluster_view`")
+}
+
+/// Abandons a backlog. Returns the time until a request of the same tenant takes at most twice as
+/// long as on an idle server.
+fn recover(server: &Server, idle_latency: Duration) -> anyhow::Result<Duration> {
+    let mut abandoned = Vec::new();
+    for _ in 0..ABANDONED_REQUESTS {
+        let mut connection = TcpStream::connect(server.addresses[0])?;
+        write!(connection, "GET {} HTTP/1.1\r\nHost: r\r\n\r\n", absent_tag())?;
+        abandoned.push(connection);
+    }
+    thread::sleep(CRAWLER_INTERVAL);
+    drop(abandoned);
+    let left = Instant::now();
+    loop {
+        let begun = Instant::now();
+        let is_served = server.session().get_absent(&absent_tag()).is_ok();
+        if is_served && begun.elapsed() <= 2 * idle_latency {
+            return Ok(begun - left);
+        }
+        ensure!(left.elapsed() < RECOVERY_MAX, "the server is still slow after {RECOVERY_MAX:?}");
+    }
+}
+
+fn absent_tag() -> String {
+    let tag = rand::random::<u32>() as usize;
+    format!("/v2/noisy/{}/manifests/t{tag}", tag % CRAWLED_REPOSITORIES)
 }
 
 /// Asks for absent tags from now on, and counts the responses that arrive within the window.
@@ -137,9 +188,7 @@ fn crawl(
         let mut due = begun + interval.mul_f64(connection as f64 / connections as f64);
         while due < window.end {
             sleep_until(due);
-            let tag = rand::random::<u32>() as usize;
-            let target = format!("/v2/noisy/{}/manifests/t{tag}", tag % CRAWLED_REPOSITORIES);
-            match session.get_absent(&target) {
+            match session.get_absent(&absent_tag()) {
                 Ok(()) if window.contains(&Instant::now()) => {
                     measured.latencies.push(due.elapsed());
                 }
