@@ -44,12 +44,13 @@ pub(super) fn continued(
     body: BlobBody,
     node: Arc<MemberBackend>,
 ) -> BlobBody {
-    let BlobBody { size, stream } = body;
+    let BlobBody { size, stream, is_unverified } = body;
     let (next, end) =
         wanted.range.map_or((0, size), |range| (range.first(), range.first() + range.length()));
     let reading =
         FailoverDownload { registry, wanted, size, next, end, stream, node, continuations: 0 };
-    BlobBody { size, stream: stream::try_unfold(reading, FailoverDownload::piece).boxed() }
+    let stream = stream::try_unfold(reading, FailoverDownload::piece).boxed();
+    BlobBody { size, stream, is_unverified }
 }
 
 impl FailoverDownload {

@@ -102,7 +102,7 @@ impl RegistryGate for FaultyRegistry {
             }
             _ => blob.stream,
         };
-        Ok(BlobBody { size, stream })
+        Ok(BlobBody::of_pieces(size, stream))
     }
 
     async fn fetch_blob(

@@ -43,7 +43,7 @@ const TURN_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
 pub(crate) struct BlobDownload {
     state: Arc<Mutex<DownloadState>>,
     frames: DownloadFrames,
-    /// A small download takes no turns.
+    /// Absent if the download is never paused.
     turns: Option<DownloadTurns>,
 }
 
@@ -81,6 +81,19 @@ impl BlobDownload {
     pub(crate) fn small(stream: BlobStream, length: u64, outlet: Option<ZeroCopyQueue>) -> Self {
         let state = DownloadState::shared(0..length, Some(stream));
         Self { state, frames: DownloadFrames::new(outlet, None), turns: None }
+    }
+
+    /// Sends a whole blob of `size` bytes without a pause, so that it ends as its stream does.
+    pub(super) fn unpaused(
+        source: &BlobSource,
+        (stream, size): (BlobStream, u64),
+        slot: FairPermit,
+        outlet: Option<ZeroCopyQueue>,
+    ) -> Self {
+        let state = DownloadState::shared(0..size, Some(stream));
+        state.lock().slot = Some(slot);
+        let buffers = Some((source.limits.buffers.clone(), source.flow));
+        Self { state, frames: DownloadFrames::new(outlet, buffers), turns: None }
     }
 
     /// Sends `range` of a blob. `opened` has these bytes, if the caller has opened them already.
@@ -271,7 +284,7 @@ async fn open_turn(
             let slow_slot = timeout(jitter(SLOW_SLOT_WAIT_MAX), slow_slot).await;
             state.lock().slow_slot = slow_slot.ok().and_then(|granted| granted.ok());
         }
-        let slot = slots.acquire_for(source.flow, 1).await.map_err(RegistryError::internal)?;
+        let slot = slots.acquire_for(source.flow, 1).await.map_err(RegistryError::overloaded)?;
         state.lock().slot = Some(slot);
         let is_alone = !must_share(slots, source.flow);
         let end = if is_alone { missing.end } else { missing.end.min(missing.start + turn_bytes) };
@@ -288,8 +301,7 @@ async fn open_turn(
 
 /// Pauses the download if others wait, and it stalls or has had its turn.
 async fn watch_turn(source: Arc<BlobSource>, state: Arc<Mutex<DownloadState>>) {
-    let (began, first) = (Instant::now(), state.lock().missing.start);
-    let mut previous = first;
+    let (began, mut previous) = (Instant::now(), state.lock().missing.start);
     // Otherwise downloads that began together would be replaced in bursts.
     let mut pause = jitter(STALLED_AFTER);
     loop {
@@ -302,7 +314,8 @@ async fn watch_turn(source: Arc<BlobSource>, state: Arc<Mutex<DownloadState>>) {
         let is_over = offset == previous || began.elapsed() >= TURN_TIME_MAX;
         if is_over && must_share(&source.limits.downloads, source.flow) {
             // Some must go on waiting, or a slow store would never deliver anything.
-            let awaits_source = state.is_opening || offset == first && state.reader.is_some();
+            let awaits_source =
+                state.is_opening || state.turn_began.is_none() && state.reader.is_some();
             if awaits_source && state.slow_slot.is_none() {
                 state.slow_slot = source.limits.slow_downloads.try_acquire_for(source.flow, 1);
             }

@@ -6,12 +6,15 @@ mod frames;
 mod source;
 #[cfg(test)]
 mod tests;
+mod unverified;
 mod upload;
 
 use zot_metrics::Counters;
 use zot_runtime::fairness::{FairLimits, FairSemaphore, RequestFlow};
 
-pub(crate) use self::{download::BlobDownload, source::BlobSource, upload::UploadPace};
+pub(crate) use self::{
+    download::BlobDownload, source::BlobSource, unverified::unverified_frames, upload::UploadPace,
+};
 
 /// A body or frame of up to this size needs no permit: it costs about as much as its connection.
 pub(crate) const SMALL_BYTES_MAX: usize = 32 * 1024;
@@ -37,6 +40,8 @@ pub(crate) struct TransferLimits {
     downloads: FairSemaphore,
     /// Those of them that may keep waiting for their first piece while others need their slot.
     slow_downloads: FairSemaphore,
+    /// Downloads of unverified bytes that keep their stream instead. Nothing waits for these.
+    unpaused_downloads: FairSemaphore,
     /// Downloads with large frames in the HTTP library.
     buffers: FairSemaphore,
     /// Request bodies that are being read.
@@ -55,6 +60,7 @@ impl TransferLimits {
             responses: shared("blob_responses", with_reserve(connections_max.max(RESPONSES_MIN))),
             downloads: shared("downloads", downloads_max),
             slow_downloads: shared("slow_downloads", downloads_max / 2),
+            unpaused_downloads: shared("unpaused_downloads", downloads_max),
             buffers: shared("download_buffers", downloads_max),
             uploads: shared("uploads", uploads_max),
             upload_windows: shared(

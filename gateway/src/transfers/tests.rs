@@ -3,7 +3,9 @@
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use futures::{
+    FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, future::join_all, stream,
+};
 use tokio::time::{sleep, timeout};
 use zot_contract::{
     BlobBody, BlobStream, CallContext, DigestCheck, MemoryRegistry, Registry, RegistryCall,
@@ -12,7 +14,10 @@ use zot_contract::{
 use zot_oci::{ByteRange, Digest, RepositoryName};
 use zot_runtime::fairness::{FlowKey, RequestFlow};
 
-use super::{BlobDownload, BlobSource, SMALL_BYTES_MAX, TransferLimits, UploadPace, must_share};
+use super::{
+    BlobDownload, BlobSource, SMALL_BYTES_MAX, TransferLimits, UploadPace, must_share,
+    unverified_frames,
+};
 
 const SIZE: u64 = 3_000_001;
 const MINUTE: Duration = Duration::from_secs(60);
@@ -35,8 +40,8 @@ impl RegistryGate for SlowRegistry {
     ) -> Result<BlobBody> {
         let [opening, first_piece] = self.1;
         sleep(opening).await;
-        let BlobBody { size, stream } = self.0.read_blob(cx, repository, digest, range).await?;
-        Ok(BlobBody { size, stream: sleep(first_piece).map(|()| stream).flatten_stream().boxed() })
+        let BlobBody { size, stream, .. } = self.0.read_blob(cx, repository, digest, range).await?;
+        Ok(BlobBody::of_pieces(size, sleep(first_piece).map(|()| stream).flatten_stream().boxed()))
     }
 }
 
@@ -62,12 +67,9 @@ impl StoredBlob {
 
     /// Starts a download like a handler, with a check. Its first stream has the bytes `first`.
     async fn download_of(&self, tenant: &str, first: Bytes) -> BlobDownload {
-        let starts = (0..first.len()).step_by(100_000);
-        let pieces =
-            starts.map(move |at| Ok(first.slice(at..first.len().min(at + 100_000)).into()));
         let open = async {
             let failed = |error| async { RegistryError::internal(error) };
-            DigestCheck::new(self.digest, SIZE).apply(stream::iter(pieces).boxed(), failed)
+            DigestCheck::new(self.digest, SIZE).apply(in_pieces(first), failed)
         };
         let (opened, check) = DigestCheck::observe(&self.digest, open).await;
         self.start(tenant, Some(opened), check)
@@ -79,7 +81,11 @@ impl StoredBlob {
         opened: Option<BlobStream>,
         check: Option<Arc<DigestCheck>>,
     ) -> BlobDownload {
-        let source = BlobSource {
+        BlobDownload::new(self.source(tenant, check), ByteRange::full(SIZE).unwrap(), opened, None)
+    }
+
+    fn source(&self, tenant: &str, check: Option<Arc<DigestCheck>>) -> Arc<BlobSource> {
+        Arc::new(BlobSource {
             limits: Arc::clone(&self.limits),
             flow: RequestFlow::of_tenant(FlowKey::of_identity(tenant)),
             registry: Arc::clone(&self.registry),
@@ -90,8 +96,7 @@ impl StoredBlob {
             check,
             outage_wait: Duration::ZERO,
             allows_stale: false.into(),
-        };
-        BlobDownload::new(Arc::new(source), ByteRange::full(SIZE).unwrap(), opened, None)
+        })
     }
 
     async fn download(&self, tenant: &str) -> BlobDownload {
@@ -99,7 +104,16 @@ impl StoredBlob {
     }
 }
 
-async fn read(mut download: BlobDownload, pause: Duration) -> Result<Vec<u8>> {
+fn in_pieces(bytes: Bytes) -> BlobStream {
+    let starts = (0..bytes.len()).step_by(100_000);
+    let pieces = starts.map(move |at| Ok(bytes.slice(at..bytes.len().min(at + 100_000)).into()));
+    stream::iter(pieces).boxed()
+}
+
+async fn read(
+    mut download: impl Stream<Item = Result<Bytes>> + Unpin,
+    pause: Duration,
+) -> Result<Vec<u8>> {
     let mut all = Vec::new();
     while let Some(frame) = timeout(MINUTE, download.next()).await.unwrap() {
         all.extend_from_slice(&frame?);
@@ -174,6 +188,26 @@ async fn a_paused_download_ends_only_if_its_earlier_bytes_were_right() {
         let rest = read(paused, Duration::ZERO).await.ok();
         assert!(rest.as_deref() == is_right.then(|| &blob.bytes[100_000..]));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unverified_download_keeps_its_stream_or_is_hashed() {
+    let blob = StoredBlob::with_slots(1).await;
+    let start = |first| {
+        let all = ByteRange::full(SIZE).unwrap();
+        unverified_frames(blob.source("a", None), all, in_pieces(first), None)
+    };
+    let unpaused = start(blob.bytes.clone());
+    for (first, is_right) in [(blob.bytes.clone(), true), (blob.bytes.slice(1..), false)] {
+        let mut hashed = start(first);
+        hashed.next().await.unwrap().unwrap();
+        read(blob.download("b").await, Duration::ZERO).await.unwrap();
+        let rest = read(hashed, Duration::ZERO).await.ok();
+        assert!(rest.as_deref() == is_right.then(|| &blob.bytes[100_000..]));
+    }
+    assert_eq!((blob.limits.unpaused_downloads.used(), blob.limits.downloads.used()), (1, 0));
+    assert!(read(unpaused, Duration::ZERO).await.unwrap() == blob.bytes);
+    assert_eq!(blob.limits.unpaused_downloads.used(), 0);
 }
 
 #[tokio::test]

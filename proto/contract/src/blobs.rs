@@ -25,12 +25,20 @@ pub struct BlobBody {
     pub size: u64,
     /// The requested bytes.
     pub stream: BlobStream,
+    /// Whether the bytes come from another registry, and only the end of this stream shows that they
+    /// are right. The rest of the blob from a later read says nothing about them.
+    pub is_unverified: bool,
 }
 
 impl BlobBody {
     /// Creates the body for a blob of `size` bytes, from the requested `bytes`.
     pub fn new(size: u64, bytes: impl Stream<Item = Result<Bytes>> + Send + 'static) -> Self {
-        Self { size, stream: bytes.map_ok(BlobPiece::Bytes).boxed() }
+        Self::of_pieces(size, bytes.map_ok(BlobPiece::Bytes).boxed())
+    }
+
+    /// Like [`Self::new`], for bytes that need not be in memory.
+    pub fn of_pieces(size: u64, stream: BlobStream) -> Self {
+        Self { size, stream, is_unverified: false }
     }
 
     /// Returns the requested bytes with all pieces read into memory.

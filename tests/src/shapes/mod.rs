@@ -155,6 +155,7 @@ pub struct Settings {
     changes: Vec<(String, Value)>,
     is_shared: bool,
     sub_paths: Vec<String>,
+    tolerated: Vec<String>,
 }
 
 impl Settings {
@@ -167,6 +168,13 @@ impl Settings {
     #[must_use]
     pub fn set(mut self, path: &str, value: impl Into<Value>) -> Self {
         self.changes.push((path.to_owned(), value.into()));
+        self
+    }
+
+    /// Accepts logged errors that contain `text`.
+    #[must_use]
+    pub fn tolerate_errors(mut self, text: &str) -> Self {
+        self.tolerated.push(text.to_owned());
         self
     }
 

@@ -30,10 +30,12 @@ enum Holder {
 }
 
 impl Registry {
-    pub(super) async fn all_in_one(Settings { changes, sub_paths, .. }: Settings) -> Self {
-        let mut builder = changes
-            .into_iter()
-            .fold(Sandbox::builder(), |builder, (path, value)| builder.set(&path, value));
+    pub(super) async fn all_in_one(
+        Settings { changes, sub_paths, tolerated, .. }: Settings,
+    ) -> Self {
+        let builder = tolerated.iter().fold(Sandbox::builder(), |all, it| all.tolerate_errors(it));
+        let mut builder =
+            changes.into_iter().fold(builder, |builder, (path, value)| builder.set(&path, value));
         for (number, path) in sub_paths.iter().enumerate() {
             let directory = builder.directory().join(format!("store-{number}"));
             builder = builder.set(&format!("{}/rootDirectory", setting_of(path)), json!(directory));
@@ -45,8 +47,10 @@ impl Registry {
         }
     }
 
-    pub(super) async fn own_cluster(Settings { changes, is_shared, sub_paths }: Settings) -> Self {
-        let mut builder = Cluster::builder();
+    pub(super) async fn own_cluster(settings: Settings) -> Self {
+        let Settings { changes, is_shared, sub_paths, tolerated } = settings;
+        let mut builder =
+            tolerated.iter().fold(Cluster::builder(), |all, it| all.tolerate_errors(it));
         if is_shared {
             let servers = Services::shared_with_postgresql().await;
             builder =

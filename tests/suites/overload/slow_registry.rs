@@ -7,7 +7,11 @@ use zot_services::{
     port, postgres,
     proxy::{Fault, Proxy},
 };
-use zot_tests::{Client, Cluster, PASSWORDS, Sandbox, cluster::Services, shapes::Shape};
+use zot_tests::{
+    Client, Cluster, PASSWORDS, Sandbox,
+    cluster::{Endpoints, Services},
+    shapes::Shape,
+};
 
 /// The smallest pool that has a reserve.
 pub(super) const POOL_SIZE: usize = 12;
@@ -24,13 +28,7 @@ pub(super) struct SlowRegistry {
 
 impl SlowRegistry {
     pub(super) async fn start(shape: Shape) -> Self {
-        let mut servers = Services::shared_with_postgresql().await;
-        let database_url = servers.postgresql.take().unwrap();
-        let (server, database) = database_url.rsplit_once('/').unwrap();
-        let mut server = server.to_owned();
-        let proxy = Proxy::before(&mut server).await;
-        servers.postgresql =
-            Some(format!("{server}/{database}&application_name=slow{}", proxy.port()));
+        let (servers, proxy, database_url) = distant_database().await;
         let (_processes, gateways, node_metrics): (Box<dyn Any>, _, _) = if shape == Shape::Cluster
         {
             let builder = Cluster::builder().shared(&servers).sized(2, 1);
@@ -68,6 +66,17 @@ impl SlowRegistry {
     pub(super) async fn node_metric(&self, prefix: &str) -> usize {
         metric(&self.node_metrics, prefix).await
     }
+}
+
+/// Returns services whose database is behind a proxy, that proxy, and the database's direct URL.
+pub(super) async fn distant_database() -> (Endpoints, Proxy, String) {
+    let mut servers = Services::shared_with_postgresql().await;
+    let database_url = servers.postgresql.take().unwrap();
+    let (server, database) = database_url.rsplit_once('/').unwrap();
+    let mut server = server.to_owned();
+    let proxy = Proxy::before(&mut server).await;
+    servers.postgresql = Some(format!("{server}/{database}&application_name=slow{}", proxy.port()));
+    (servers, proxy, database_url)
 }
 
 /// Returns the sum of the series that begin with a text.

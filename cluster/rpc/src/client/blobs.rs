@@ -53,9 +53,10 @@ impl RemoteRegistry {
             return response;
         }
         match self.begin(message).await? {
-            (Some(Part::Header(v1::ReadBlobHeader { size })), parts) => {
+            (Some(Part::Header(v1::ReadBlobHeader { size, is_unverified })), parts) => {
                 let length = request.range.map_or(size, ByteRange::length);
-                Ok(FetchedBlob::Here(body(size, length, parts)))
+                let bytes = stream::try_unfold((parts, length), piece);
+                Ok(FetchedBlob::Here(BlobBody { is_unverified, ..BlobBody::new(size, bytes) }))
             }
             (Some(Part::Elsewhere(v1::BlobElsewhere { url })), _) => {
                 Ok(FetchedBlob::Elsewhere(parse("URL of a blob", &url)?))
@@ -79,11 +80,6 @@ impl RemoteRegistry {
         let mut parts = response.into_inner();
         Ok((next(&mut parts).await?, parts))
     }
-}
-
-/// A blob of `size` bytes, of which `missing` are to come.
-fn body(size: u64, missing: u64, parts: Parts) -> BlobBody {
-    BlobBody::new(size, stream::try_unfold((parts, missing), piece))
 }
 
 /// The next part, or nothing at the end of the stream.

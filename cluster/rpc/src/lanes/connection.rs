@@ -274,7 +274,10 @@ mod tests {
         let ((mut lane, mut far), pipes) = (plain().await, PipePool::default());
         for size in [1, 1000, 100_000_usize] {
             let mut response = BytesMut::new();
-            FrameKind::Header.put_message(&v1::ReadBlobHeader { size: size as u64 }, &mut response);
+            FrameKind::Header.put_message(
+                &v1::ReadBlobHeader { size: size as u64, is_unverified: false },
+                &mut response,
+            );
             FrameKind::Data.put(size as u32, &mut response);
             response.resize(response.len() + size, b'x');
             let read = async {

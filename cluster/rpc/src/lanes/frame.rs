@@ -118,7 +118,8 @@ mod tests {
     #[test]
     fn a_frame_is_read_as_it_was_put() {
         let mut bytes = BytesMut::new();
-        FrameKind::Header.put_message(&v1::ReadBlobHeader { size: 300 }, &mut bytes);
+        FrameKind::Header
+            .put_message(&v1::ReadBlobHeader { size: 300, is_unverified: false }, &mut bytes);
         FrameKind::Data.put(u32::MAX, &mut bytes);
         assert_eq!(
             FrameHeader::take(&mut bytes),

@@ -163,7 +163,10 @@ impl ServerLane {
         fetch: impl Future<Output = Result<(FetchedBlob, Option<ByteRange>), Refusal>>,
     ) -> io::Result<()> {
         let mut head = BytesMut::new();
-        let (BlobBody { size, stream }, range) = match self.alive_while(fetch).await? {
+        let (BlobBody { size, stream, is_unverified }, range) = match self
+            .alive_while(fetch)
+            .await?
+        {
             Ok((FetchedBlob::Here(body), range)) => (body, range),
             Ok((FetchedBlob::Elsewhere(url), _)) => {
                 FrameKind::Elsewhere
@@ -176,7 +179,7 @@ impl ServerLane {
             }
             Err(refusal) => return self.refuse(&refusal, head).await,
         };
-        FrameKind::Header.put_message(&v1::ReadBlobHeader { size }, &mut head);
+        FrameKind::Header.put_message(&v1::ReadBlobHeader { size, is_unverified }, &mut head);
         self.send(stream, head, range.map_or(size, ByteRange::length)).await
     }
 

@@ -105,7 +105,11 @@ impl Far {
     }
 
     async fn header(&mut self, size: u64) {
-        self.say(FrameKind::Header, &v1::ReadBlobHeader { size }.encode_to_vec()).await;
+        self.say(
+            FrameKind::Header,
+            &v1::ReadBlobHeader { size, is_unverified: false }.encode_to_vec(),
+        )
+        .await;
     }
 
     /// Waits until the other end closes the lane.

@@ -53,7 +53,8 @@ impl GrpcRegistry {
 
 /// Responds with the header of a blob, then with its bytes in pieces that fit a message.
 fn messages(body: BlobBody) -> ResponseStream<v1::ReadBlobResponse> {
-    let header = Part::Header(v1::ReadBlobHeader { size: body.size });
+    let BlobBody { size, is_unverified, .. } = body;
+    let header = Part::Header(v1::ReadBlobHeader { size, is_unverified });
     let data = body.in_memory().flat_map(|bytes| stream::iter(pieces(bytes)));
     let parts = stream::once(future::ready(Ok(header))).chain(data);
     parts.map(|part| part.map(|part| v1::ReadBlobResponse { part: Some(part) })).boxed()

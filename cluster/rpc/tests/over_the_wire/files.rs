@@ -51,7 +51,7 @@ fn body(first: &[Bytes], mut file: FilePart) -> BlobBody {
     while file.length > 0 {
         pieces.push(held(file.split_to(HELD_BYTES_MAX as u64)));
     }
-    BlobBody { size: BYTES as u64, stream: stream::iter(pieces).boxed() }
+    BlobBody::of_pieces(BYTES as u64, stream::iter(pieces).boxed())
 }
 
 async fn read(remote: &RemoteRegistry, range: Option<ByteRange>) -> Result<Bytes, RegistryError> {
@@ -80,10 +80,10 @@ async fn parts_of_a_file_come_in_the_order_in_which_they_were_given() {
     let (_folder, mut last) = file_with(&blob);
     let (first, second) = (last.split_to(1_000_000), last.split_to(1_000_000));
     let pieces = [held(second), held(last), held(first)];
-    let wire = Wire::to(Scripted::reading(BlobBody {
-        size: BYTES as u64,
-        stream: stream::iter(pieces).boxed(),
-    }))
+    let wire = Wire::to(Scripted::reading(BlobBody::of_pieces(
+        BYTES as u64,
+        stream::iter(pieces).boxed(),
+    )))
     .await;
     let came = read(&wire.remote, None).await.unwrap();
     assert!(came == [&blob[1_000_000..], &blob[..1_000_000]].concat());

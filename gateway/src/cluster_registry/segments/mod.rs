@@ -105,7 +105,7 @@ pub(super) async fn read(
     } else {
         download.counted(stream)
     };
-    Ok(BlobBody { size, stream })
+    Ok(BlobBody::of_pieces(size, stream))
 }
 
 /// Reads all of the blob that a download reads a range of.

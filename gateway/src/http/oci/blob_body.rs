@@ -17,7 +17,7 @@ use zot_runtime::fairness::{FairPermit, QueueFull, RequestFlow};
 use crate::{
     guarded_bytes::guarded,
     http::{context::HandlerContext, error::HttpRefusal},
-    transfers::{BlobDownload, BlobSource, SMALL_BYTES_MAX},
+    transfers::{BlobDownload, BlobSource, SMALL_BYTES_MAX, unverified_frames},
 };
 
 /// A blob that a request may read.
@@ -71,7 +71,11 @@ impl<'a> RequestedBlob<'a> {
             let frames = BlobDownload::small(opened.stream, length, outlet);
             return Ok(Body::new(ExactBody { frames, remaining: length, permit: None }));
         }
-        self.body(BlobDownload::new(self.source(check), range, Some(opened.stream), outlet), length)
+        let source = self.source(check);
+        if opened.is_unverified && length == opened.size {
+            return self.body(unverified_frames(source, range, opened.stream, outlet), length);
+        }
+        self.body(BlobDownload::new(source, range, Some(opened.stream), outlet), length)
     }
 
     /// Returns the body with frames of `length` bytes, unless the tenant has too many in progress.

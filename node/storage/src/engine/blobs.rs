@@ -164,5 +164,5 @@ impl Engine {
 }
 
 pub(super) fn body(size: u64, opened: Opened) -> BlobBody {
-    BlobBody { size, stream: opened.map_err(Into::into).boxed() }
+    BlobBody::of_pieces(size, opened.map_err(Into::into).boxed())
 }

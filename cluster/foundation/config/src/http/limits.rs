@@ -89,10 +89,10 @@ impl HttpLimits {
 
     /// Warns if transfers can use up a gateway's streams to a node.
     pub(crate) fn check_in_cluster(&self, path: &KeyPath, report: &ConfigReport) {
-        let streams = self.downloads_max.saturating_mul(2).saturating_add(self.uploads_max);
+        let streams = self.downloads_max.saturating_mul(3).saturating_add(self.uploads_max);
         if streams >= NODE_STREAMS_MAX {
             let message = format!(
-                "twice `downloadsMax` plus `uploadsMax` is {streams}, so slow clients can block all transfers to a node: keep it below {NODE_STREAMS_MAX}, and add gateways instead"
+                "three times `downloadsMax` plus `uploadsMax` is {streams}, so slow clients can block all transfers to a node: keep it below {NODE_STREAMS_MAX}, and add gateways instead"
             );
             report.warning(path, message);
         }

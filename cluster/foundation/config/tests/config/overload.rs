@@ -55,8 +55,8 @@ fn excessive_limits_cause_warnings() {
 fn transfers_in_a_cluster_should_fit_the_streams_to_a_node() {
     let cluster =
         json!({"members": ["127.0.0.1:9000", "127.0.0.1:9001"], "hashKey": "loremipsumdolors"});
-    let [quiet, said] = [499, 500].map(|uploads| {
-        let limits = json!({"downloadsMax": 1000, "uploadsMax": uploads});
+    let [quiet, said] = [399, 400].map(|uploads| {
+        let limits = json!({"downloadsMax": 700, "uploadsMax": uploads});
         warnings(json!({"http": {"port": 9000, "limits": limits}, "cluster": cluster}))
     });
     assert_eq!(quiet, "");

@@ -64,11 +64,12 @@ impl LaneResponse {
         match self.header().await? {
             FrameHeader { kind: FrameKind::Header, length } => {
                 let header = self.lane.inbound.message(length).await.map_err(failed)?;
-                let v1::ReadBlobHeader { size } = decoded(header)?;
+                let v1::ReadBlobHeader { size, is_unverified } = decoded(header)?;
                 self.missing = range.map_or(size, ByteRange::length);
                 Ok(FetchedBlob::Here(BlobBody {
                     size,
                     stream: stream::try_unfold(self.unless_complete(), piece).boxed(),
+                    is_unverified,
                 }))
             }
             FrameHeader { kind: FrameKind::Elsewhere, length } => {

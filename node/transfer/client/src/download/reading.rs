@@ -52,7 +52,7 @@ impl RunningDownloads {
                 let missing = missing - bytes.len() as u64;
                 Ok(Some((bytes, (direct, missing))))
             });
-        Ok(Some(BlobBody::new(size, pieces)))
+        Ok(Some(BlobBody { is_unverified: true, ..BlobBody::new(size, pieces) }))
     }
 }
 
@@ -80,7 +80,7 @@ impl RunningDownload {
         let (key, uncached) = (self.key.clone(), Arc::clone(&self.uncached));
         let reader = DownloadReader { key, sources, uncached, file, at, end, direct: None };
         let pieces = stream::try_unfold(reader, DownloadReader::next);
-        Ok(Some(BlobBody { size, stream: pieces.boxed() }))
+        Ok(Some(BlobBody { size, stream: pieces.boxed(), is_unverified: true }))
     }
 
     /// Waits until the blob is stored here.
