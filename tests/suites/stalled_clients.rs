@@ -29,6 +29,9 @@ const UPLOADS_MAX: u64 = 4;
 const CONNECTIONS_MAX: usize = 40;
 /// The header with which a trusted proxy names the tenant that behaves.
 const QUIET: (&str, &str) = ("x-forwarded-for", "192.0.2.1");
+/// Announces a body of two bytes.
+const MANIFEST_HEAD: &str = "PUT /v2/app/manifests/v1 HTTP/1.1\r\nHost: r\r\nContent-Length: 2\r\n\
+    Content-Type: application/vnd.oci.image.manifest.v1+json\r\nExpect: 100-continue\r\n\r\n";
 
 fn download_settings() -> Vec<(&'static str, Value)> {
     vec![
@@ -217,12 +220,10 @@ in_both_shapes!(
 );
 
 async fn crowd_connections(registry: Registry) {
-    let head = "PUT /v2/app/manifests/v1 HTTP/1.1\r\nHost: r\r\nContent-Length: 2\r\n\
-        Content-Type: application/vnd.oci.image.manifest.v1+json\r\nExpect: 100-continue\r\n\r\n";
     let mut noisy = Vec::new();
     for number in 0..2 * CONNECTIONS_MAX {
         let mut wire = Wire::open(&registry).await;
-        wire.send(head).await;
+        wire.send(MANIFEST_HEAD).await;
         if number < CONNECTIONS_MAX {
             assert_eq!(status(&wire.read_until("\r\n\r\n").await), 100);
         }
@@ -250,6 +251,23 @@ in_both_shapes!(
         .set("/http/readTimeout", "1h")
         .set("/http/trustedProxies", "127.0.0.1"),
     crowd_connections
+);
+
+async fn evict_stalled_bodies(registry: Registry) {
+    let address = registry.process_address();
+    let noisy = join_all((0..CONNECTIONS_MAX + 8).map(|_| hold(address, MANIFEST_HEAD))).await;
+    // The last ones get their `100 Continue` only when earlier ones are evicted.
+    for stream in &noisy {
+        timeout(wait::PATIENCE, stream.readable()).await.unwrap().unwrap();
+    }
+}
+
+in_both_shapes!(
+    connections_that_send_no_body_are_evicted,
+    |settings| settings
+        .set("/http/limits/connectionsMax", CONNECTIONS_MAX)
+        .set("/http/readTimeout", "1h"),
+    evict_stalled_bodies
 );
 
 in_both_shapes!(

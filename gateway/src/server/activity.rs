@@ -17,7 +17,10 @@ use zot_timing::milliseconds;
 use super::{ServerOptions, slots::ConnectionSlot};
 
 /// Milliseconds since the connection was accepted, plus one: 0 stands for "never".
-type Moment = u64;
+pub(super) type Moment = u64;
+
+/// A pause in a request body that is no stall yet: clients compress layers while they send them.
+const BODY_PAUSE_MAX_MS: Moment = 5000;
 
 /// The recorded activity of one connection.
 pub(super) struct ConnectionActivity {
@@ -38,6 +41,8 @@ pub(super) struct ConnectionActivity {
     /// Responses in progress. Each has the moment since when the client has been slow to take more,
     /// or 0.
     responses: Mutex<Vec<Arc<AtomicU64>>>,
+    /// The same for the bodies of requests in progress, whose clients may be slow to send more.
+    bodies: Mutex<Vec<Arc<AtomicU64>>>,
     /// Cancelled when the connection has to end after the requests in progress.
     ends: CancellationToken,
     pub(super) slot: ConnectionSlot,
@@ -50,7 +55,7 @@ pub(super) enum ConnectionUse {
     Silent(Duration),
     /// It has had no further request for this time.
     Idle(Duration),
-    /// Its client has read nothing for this time.
+    /// Its client has read nothing, or sent hardly any of a body, for this time.
     Stalled(Duration),
     /// It has a request in progress.
     Busy,
@@ -95,6 +100,7 @@ impl ConnectionActivity {
             retiring: AtomicBool::new(false),
             tenant: AtomicU64::new(0),
             responses: Mutex::default(),
+            bodies: Mutex::default(),
             ends,
             slot,
         }
@@ -115,7 +121,7 @@ impl ConnectionActivity {
         self.ends.cancelled().await;
     }
 
-    fn now(&self) -> Moment {
+    pub(super) fn now(&self) -> Moment {
         milliseconds(self.accepted.elapsed()).saturating_add(1)
     }
 
@@ -160,16 +166,34 @@ impl ConnectionActivity {
     }
 
     pub(super) fn usage(&self) -> ConnectionUse {
-        let since = |moment: Moment| Duration::from_millis(self.now().saturating_sub(moment));
+        self.usage_at(self.now())
+    }
+
+    fn usage_at(&self, now: Moment) -> ConnectionUse {
+        let since = |moment: Moment| Duration::from_millis(now.saturating_sub(moment));
         match (self.blocked_since.load(Relaxed), self.in_flight.load(Relaxed)) {
             (0, 0) if !self.served.load(Relaxed) => ConnectionUse::Silent(since(0)),
             (0, 0) => ConnectionUse::Idle(since(self.idle_since.load(Relaxed))),
-            (0, in_flight) => match self.streams_stalled_since(in_flight) {
+            (0, in_flight) => match self.requests_stalled_since(in_flight) {
                 0 if self.slot.is_claimed() => ConnectionUse::Busy,
                 0 => ConnectionUse::Unidentified(since(self.idle_since.load(Relaxed))),
                 stalled => ConnectionUse::Stalled(since(stalled)),
             },
             (blocked, _) => ConnectionUse::Stalled(since(blocked)),
+        }
+    }
+
+    /// Returns from when on all requests count as stalled, in either direction.
+    fn requests_stalled_since(&self, in_flight: usize) -> Moment {
+        let bodies = self.bodies.lock();
+        let waits = || bodies.iter().map(|waiting| waiting.load(Relaxed)).filter(|it| *it != 0);
+        let sending = waits().max().map_or(0, |since| since + BODY_PAUSE_MAX_MS);
+        match in_flight.saturating_sub(waits().count()) {
+            0 => sending,
+            others => match self.streams_stalled_since(others) {
+                0 => 0,
+                reading => reading.max(sending),
+            },
         }
     }
 
@@ -217,6 +241,18 @@ impl ConnectionActivity {
     /// Stops watching a response.
     pub(super) fn unwatch(&self, waiting: &Arc<AtomicU64>) {
         self.responses.lock().retain(|other| !Arc::ptr_eq(other, waiting));
+    }
+
+    /// Starts to watch the body of a request.
+    pub(super) fn watch_body(&self) -> Arc<AtomicU64> {
+        let waiting = Arc::default();
+        self.bodies.lock().push(Arc::clone(&waiting));
+        waiting
+    }
+
+    /// Stops watching the body of a request.
+    pub(super) fn unwatch_body(&self, waiting: &Arc<AtomicU64>) {
+        self.bodies.lock().retain(|other| !Arc::ptr_eq(other, waiting));
     }
 
     /// Judges the connection.
@@ -297,6 +333,22 @@ mod tests {
         let activity = new();
         activity.began();
         assert_eq!(at(&activity, 1_000_000), WAIT);
+    }
+
+    #[test]
+    fn a_connection_stalls_if_all_its_requests_wait_for_their_client() {
+        let activity = new();
+        let is_stalled = || matches!(activity.usage_at(60_000), ConnectionUse::Stalled(_));
+        activity.share();
+        activity.began();
+        let body = activity.watch_body();
+        assert!(!is_stalled(), "nothing reads the body");
+        body.store(1000, Relaxed);
+        assert_eq!(activity.usage_at(9000), ConnectionUse::Stalled(Duration::from_secs(3)));
+        activity.began();
+        assert!(!is_stalled(), "another request goes on");
+        activity.watch();
+        assert!(is_stalled());
     }
 
     #[test]

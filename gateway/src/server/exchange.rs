@@ -20,7 +20,9 @@ use zot_auth::ClientPeer;
 use zot_contract::BoxError;
 use zot_runtime::fairness::{QueueFull, RequestFlow};
 
-use super::{activity::ConnectionActivity, slots::ExtraRequest};
+use super::{
+    activity::ConnectionActivity, slots::ExtraRequest, watched_request_body::WatchedRequestBody,
+};
 use crate::{
     guarded_bytes::guarded,
     http::{ConnectionAdmission, Gateway, Health, LoggedBody},
@@ -36,25 +38,29 @@ pub(super) async fn serve_request(
     gateway: Arc<Gateway>,
     peer: Arc<ClientPeer>,
     outlet: Option<ZeroCopyQueue>,
-    exchange: InFlightRequest,
+    mut exchange: InFlightRequest,
     request: Request<Incoming>,
 ) -> Response<MonitoredBody> {
     let version = request.version();
     // hyper never shrinks the read buffer of an idle HTTP/1.1 connection.
     let grows_buffer = version < Version::HTTP_2
         && request.body().size_hint().exact().is_none_or(|bytes| bytes > SMALL_BYTES_MAX as u64);
-    let request =
-        request.map(|body| if body.is_end_stream() { Body::empty() } else { Body::new(body) });
+    let request = request.map(|body| exchange.watch_body(body));
     let mut response = gateway.respond(peer, outlet, &exchange, request).await;
-    if exchange.0.is_retiring()
+    if exchange.activity.is_retiring()
         || grows_buffer
-            && !exchange.0.slot.try_keep_read_buffer(RequestFlow::of_tenant(exchange.0.tenant()))
+            && !exchange
+                .activity
+                .slot
+                .try_keep_read_buffer(RequestFlow::of_tenant(exchange.activity.tenant()))
         || response.status() == StatusCode::SERVICE_UNAVAILABLE
-            && is_better_elsewhere(gateway.health(), exchange.0.accepted())
+            && is_better_elsewhere(gateway.health(), exchange.activity.accepted())
     {
-        exchange.0.end();
         if version < Version::HTTP_2 {
+            // Ending it at once would reset a client that still sends, and destroy this response.
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        } else {
+            exchange.activity.end();
         }
     }
     response.map(|body| MonitoredBody { body, waiting: None, unsent: Weak::new(), exchange })
@@ -70,18 +76,31 @@ fn is_better_elsewhere(health: &Health, accepted: Instant) -> bool {
 }
 
 /// Marks the connection as busy while it lives.
-pub(super) struct InFlightRequest(Arc<ConnectionActivity>, OnceLock<Box<ExtraRequest>>);
+pub(super) struct InFlightRequest {
+    activity: Arc<ConnectionActivity>,
+    extra: OnceLock<Box<ExtraRequest>>,
+    /// The wait for its body, if it has one.
+    body_wait: Option<Arc<AtomicU64>>,
+}
 
 impl InFlightRequest {
     pub(super) fn begin(activity: &Arc<ConnectionActivity>) -> Self {
         activity.began();
-        Self(Arc::clone(activity), OnceLock::new())
+        Self { activity: Arc::clone(activity), extra: OnceLock::new(), body_wait: None }
+    }
+
+    fn watch_body(&mut self, body: Incoming) -> Body {
+        if body.is_end_stream() {
+            return Body::empty();
+        }
+        let waiting = self.body_wait.insert(self.activity.watch_body());
+        Body::new(WatchedRequestBody::new(body, Arc::clone(&self.activity), Arc::clone(waiting)))
     }
 }
 
 impl ConnectionAdmission for InFlightRequest {
     fn admit(&self, is_exempt: bool) -> Option<BoxFuture<'_, Result<(), QueueFull>>> {
-        let (Self(activity, extra), flow) = (self, RequestFlow::current());
+        let (Self { activity, extra, .. }, flow) = (self, RequestFlow::current());
         activity.assign(flow.tenant);
         if is_exempt || activity.slot.try_acquire(flow) || extra.get().is_some() {
             return None;
@@ -96,7 +115,10 @@ impl ConnectionAdmission for InFlightRequest {
 
 impl Drop for InFlightRequest {
     fn drop(&mut self) {
-        self.0.ended();
+        if let Some(waiting) = &self.body_wait {
+            self.activity.unwatch_body(waiting);
+        }
+        self.activity.ended();
     }
 }
 
@@ -123,7 +145,7 @@ impl MonitoredBody {
         if self.body.is_end_stream() {
             return;
         }
-        let activity = &self.exchange.0;
+        let activity = &self.exchange.activity;
         match &self.waiting {
             Some(waiting) => activity.handed_over(waiting),
             None => self.waiting = Some(activity.watch()),
@@ -146,7 +168,8 @@ impl http_body::Body for MonitoredBody {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         let unsent = self.unsent.upgrade();
         self.hand_over();
-        let Some(waiting) = self.waiting.as_ref().filter(|_| self.exchange.0.is_shared()) else {
+        let Some(waiting) = self.waiting.as_ref().filter(|_| self.exchange.activity.is_shared())
+        else {
             return Poll::Ready(frame);
         };
         let unsent = unsent.unwrap_or_else(|| Arc::new(UnsentFrames(Arc::clone(waiting))));
@@ -166,7 +189,7 @@ impl http_body::Body for MonitoredBody {
 impl Drop for MonitoredBody {
     fn drop(&mut self) {
         if let Some(waiting) = &self.waiting {
-            self.exchange.0.unwatch(waiting);
+            self.exchange.activity.unwatch(waiting);
         }
     }
 }

@@ -9,6 +9,7 @@ mod options;
 mod plain_io;
 mod slots;
 mod watched_io;
+mod watched_request_body;
 
 use std::{io, net::SocketAddr, os::fd::AsFd as _, sync::Arc, time::Duration};
 

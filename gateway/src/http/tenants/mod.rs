@@ -65,10 +65,10 @@ impl RequestTenant {
     }
 }
 
-/// Returns whether a request is a probe or comes from `zot doctor`.
+/// Returns whether a request is a probe or a scrape, or comes from `zot doctor`.
 pub(super) fn is_health_check(route: &Route, head: &Parts) -> bool {
     match route {
-        Route::Live | Route::Ready | Route::Started => true,
+        Route::Live | Route::Ready | Route::Started | Route::Metrics => true,
         Route::Api(_) => head.uri.path() == "/zot/api/v1/admin/doctor",
         _ => false,
     }

@@ -62,6 +62,8 @@ async fn connections_beyond_the_limit_wait_but_health_checks_do_not() {
         let status = if path.ends_with('z') { "http/1.1 200" } else { "http/1.1 403" };
         assert!(head.starts_with(status), "{head}");
     }
+    let scraped = send(&sandbox, &PING.replace("/v2/", "/metrics")).await.read_head().await;
+    assert!(!scraped.starts_with("http/1.1 503"), "{scraped}");
     assert!(timeout(Duration::from_millis(100), waiting.next()).await.is_err());
     drop(busy);
     assert!(waiting.all(async |head| head.starts_with("http/1.1 200")).await);
@@ -110,6 +112,12 @@ async fn only_some_connections_stay_open_with_the_buffer_of_a_large_body() {
         assert_eq!(!wire.read_head().await.contains("connection: close"), stays_open);
         open.push(wire);
     }
+    // A client that sends all of a refused body first must still get the response.
+    let head = "PUT /v2/a/manifests/v1 HTTP/1.1\r\nHost: x\r\nContent-Length: 7000000\r\n\r\n";
+    let mut refused = send(&sandbox, &(head.to_owned() + &" ".repeat(7_000_000))).await;
+    let head = refused.read_head().await;
+    assert!(head.starts_with("http/1.1 4") && head.contains("connection: close"), "{head}");
+    refused.read_to_end().await;
 }
 
 #[tokio::test]
