@@ -188,7 +188,6 @@ impl GatewayServer {
             shared_keys,
             logins,
             renew,
-            reloaded: Arc::default(),
         };
         let (access, keepers) = doors.open(&process.config).await?;
         let is_searched =
@@ -225,7 +224,7 @@ impl GatewayServer {
         let notified = self.gateway.notifications.start(process.configurations(), &process.tasks);
         notified.context("use extensions.events.sinks")?;
         self.gateway.open(opened);
-        self.follow_grants(&process.tasks, Arc::clone(&doors.reloaded));
+        self.follow_grants(&process.tasks);
         let follow = doors.follow(
             process.configurations(),
             keepers,
@@ -237,11 +236,11 @@ impl GatewayServer {
         Ok(())
     }
 
-    fn follow_grants(&self, tasks: &BackgroundTasks, reloaded: Arc<Notify>) {
+    fn follow_grants(&self, tasks: &BackgroundTasks) {
         let (gateway, stop) = (Arc::clone(&self.gateway), tasks.stop());
         tasks.spawn("follow-source-grants", async move {
             let Some(services) = gateway.opened.get() else { return };
-            let following = follow_grants(services, reloaded);
+            let following = follow_grants(services);
             stop.run_until_cancelled(RequestFlow::BACKGROUND.scope(following)).await;
         });
     }
@@ -281,8 +280,6 @@ struct AccessReloader {
     logins: Arc<MemoryStore>,
     /// Notified when a file has changed that the access rules read only once.
     renew: Arc<Notify>,
-    /// Notified when new access rules apply.
-    reloaded: Arc<Notify>,
 }
 
 impl AccessReloader {
@@ -340,7 +337,6 @@ impl AccessReloader {
             match self.open(&config).await {
                 Ok((access, tasks)) => {
                     gateway.replace_access(access);
-                    self.reloaded.notify_one();
                     // The web UI shows the authentication methods. The options that need a restart
                     // are those of the start, which were usable.
                     if let Ok(options) = GatewayOptions::configured(&config) {

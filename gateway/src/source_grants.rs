@@ -1,14 +1,14 @@
 //! Applies changed grants to the sources of images in use. A source that has lost its grant cannot
 //! report, so it would keep its images and pause retention for ever. Only gateways know all grants.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use tokio::{
-    sync::Notify,
     task::yield_now,
     time::{Instant, sleep},
 };
-use zot_contract::{RegistryError, ReportStep, Result, ScopeRule, UseReport, UseSource};
+use zot_auth::authz::ReportGrants;
+use zot_contract::{RegistryError, ReportStep, Result, UseReport, UseSource};
 use zot_macros::boxed;
 use zot_runtime::telemetry::{AUDITED, chain};
 
@@ -21,14 +21,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_FACTOR: u32 = 10;
 
-/// Checks the sources whenever the projects change or the access rules are `reloaded`.
+/// Checks the sources whenever the projects change.
 #[boxed]
-pub(crate) async fn follow_grants(services: &GatewayServices, reloaded: Arc<Notify>) {
+pub(crate) async fn follow_grants(services: &GatewayServices) {
     let mut projects = services.access.load().projects().changes();
     loop {
         tokio::select! {
             Ok(()) = projects.changed() => {}
-            () = reloaded.notified() => {}
             () = sleep(CHECK_INTERVAL) => {}
         }
         let begun = Instant::now();
@@ -52,9 +51,8 @@ async fn check_sources(services: &GatewayServices) -> Result<()> {
     for source in sources {
         // Each scope takes a pass over all projects.
         yield_now().await;
-        let granted = access.policy().source_scope(&source);
-        let change = granted.and_then(|it| change_of(source, it, access.policy().rules_digest()));
-        let Some(change) = change else { continue };
+        let granted = access.policy().source_grants(&source);
+        let Some(change) = granted.and_then(|it| change_of(source, it)) else { continue };
         match services.registry.report_use(&cx(), &change).await {
             Ok(None) => {}
             Ok(Some(UseSource { name, reporter, scope, .. })) => {
@@ -70,23 +68,22 @@ async fn check_sources(services: &GatewayServices) -> Result<()> {
     Ok(())
 }
 
-fn change_of(source: UseSource, scope: Vec<ScopeRule>, rules_digest: u64) -> Option<UseReport> {
-    let has_other_rules = source.rules_digest != rules_digest;
-    let UseSource { name: source, reporter, login_groups, scope: stored, .. } = source;
-    let step = ReportStep::Rescope;
+fn change_of(source: UseSource, granted: ReportGrants) -> Option<UseReport> {
+    let ReportGrants { scope, configured_rules, rules_digest } = granted;
     let mut change = UseReport {
-        step,
-        source,
-        reporter,
-        login_groups,
+        step: ReportStep::Rescope,
+        source: source.name,
+        reporter: source.reporter,
+        login_groups: source.login_groups,
         rules_digest,
+        configured_rules,
         scope,
         ticket: 0,
         images: Vec::new(),
     };
     // Too many new grants must not preserve a revoked one.
     if change.validate().is_err() {
-        change.scope.retain(|rule| stored.iter().any(|it| it.pattern == rule.pattern));
+        change.scope.retain(|rule| source.scope.iter().any(|it| it.pattern == rule.pattern));
     }
-    (change.scope != stored || has_other_rules).then_some(change)
+    (change.scope != source.scope || rules_digest != source.rules_digest).then_some(change)
 }

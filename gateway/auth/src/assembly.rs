@@ -125,7 +125,7 @@ impl AuthService {
         let private = config.extensions.sync.as_ref().map(PrivateUpstreams::new).transpose()?;
         let policy = policy.with_private_upstreams(private.unwrap_or_default());
         let projects = &surroundings.projects;
-        let policy = policy.with_projects(projects.clone()).with_rules_digest(config);
+        let policy = policy.with_projects(projects.clone());
         let issuers = &config.projects.robot_issuers;
         let robots = projects.is_enabled().then(|| RobotLogins::open(projects.clone(), issuers));
         let robots = robots.transpose().map_err(AuthOpenError::RobotIssuer)?;

@@ -37,8 +37,10 @@ pub struct UseReport {
     /// The groups that came with its login, as a JSON list, if they are known. Gateways need them to
     /// work out its grants between reports.
     pub login_groups: Option<String>,
-    /// Identifies the configuration of the gateway that has worked out the scope.
+    /// Identifies the settings, such as roles, under which projects have granted their part of the scope.
     pub rules_digest: u64,
+    /// The number of the scope's first rules, which `http.accessControl` has granted instead.
+    pub configured_rules: u32,
     /// The repositories that the source protects. One matching rule is enough.
     pub scope: Vec<ScopeRule>,
     /// A random number that ties [`ReportStep::Replace`] to its [`ReportStep::Begin`]. With zero,
@@ -58,7 +60,7 @@ pub enum ReportStep {
     /// Removes the source, whoever its reporter is. Its images stay for the grace period.
     Remove,
     /// The grants of the reporter have changed: replaces only the scope of an existing source, and
-    /// its `rules_digest`. The images that leave the scope stay for the grace period.
+    /// what has granted it. The images that leave the scope stay for the grace period.
     Rescope,
 }
 
@@ -97,6 +99,8 @@ pub struct UseSource {
     pub login_groups: Option<String>,
     /// See [`UseReport::rules_digest`].
     pub rules_digest: u64,
+    /// See [`UseReport::configured_rules`].
+    pub configured_rules: u32,
     /// The repositories that it protects; none if its account has lost all grants.
     pub scope: Vec<ScopeRule>,
     /// The time of its last report; nothing before the first one, and after a restore.

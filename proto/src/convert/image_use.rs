@@ -8,12 +8,14 @@ use super::{FromWire, IntoWire, MalformedMessage, Parsed};
 use crate::v1;
 
 same_fields! {
-    UseReport { step, source, reporter, scope, ticket, images, login_groups, rules_digest }
+    UseReport {
+        step, source, reporter, scope, ticket, images, login_groups, rules_digest, configured_rules,
+    }
     ScopeRule { pattern, except }
     ReportedImage { repository, tag, digest, workloads, is_expected }
     UseSource {
         name, reporter, scope, reported_unix_ms, is_silent, images, workloads, restored, missing,
-        missing_images, login_groups, rules_digest,
+        missing_images, login_groups, rules_digest, configured_rules,
     }
     UsedImage { digest, tags, sources, workloads, named, has_unknown_digest }
     NamedWorkload { source, name }

@@ -658,6 +658,8 @@ pub struct UseReport {
     pub login_groups: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(fixed64, tag = "8")]
     pub rules_digest: u64,
+    #[prost(uint32, tag = "9")]
+    pub configured_rules: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScopeRule {
@@ -715,6 +717,8 @@ pub struct UseSource {
     pub login_groups: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(fixed64, tag = "12")]
     pub rules_digest: u64,
+    #[prost(uint32, tag = "13")]
+    pub configured_rules: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindUsedImagesRequest {

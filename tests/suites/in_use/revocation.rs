@@ -6,7 +6,7 @@ use zot_tests::{in_each_shape, shapes::Shape, wait};
 use super::{assert_has, run, used};
 use crate::{
     doctor,
-    project_api::{BOB, ROOT, described::DescribedApi, push, settings},
+    project_api::{ROOT, described::DescribedApi, push, settings},
 };
 
 async fn until_scope(api: &DescribedApi, patterns: &[&str]) {
@@ -78,41 +78,26 @@ async fn deleted_project(shape: Shape) {
 
 in_each_shape!(a_source_is_revoked_with_the_project_of_its_robot, deleted_project);
 
-/// The file's grants to `bob` change, and those of a project to a robot.
 async fn file_changes(shape: Shape) {
-    let bob = json!({"policies": [{"users": ["bob"], "actions": ["reportUse"]}]});
-    let rules = "/http/accessControl/repositories";
-    let registry =
-        shape.start(settings(json!({})).set(rules, json!({"app": bob, "lib": bob}))).await;
+    let (login, rules) = ("robot+shop+prod", "/http/accessControl/repositories");
+    let reporter = json!({"policies": [{"users": [login], "actions": ["reportUse"]}]});
+    let settings = settings(json!({})).set(rules, json!({"app": reporter, "lib": reporter}));
+    let registry = shape.start(settings).await;
     let (api, empty) = (DescribedApi::of(registry.client()).await, json!({"images": []}));
     api.send(ROOT, "POST /projects", &json!({"name": "shop"})).await.expect(201);
     let robot = json!({"name": "prod", "scopes": [{"actions": ["reportUse"]}]});
     let robot = api.send(ROOT, "POST /projects/shop/robots", &robot).await.expect(201).json();
-    let login = ("robot+shop+prod", robot["secret"].as_str().unwrap());
-    api.send(login, "PUT /in-use/sources/robot", &empty).await.expect(200);
-    api.send(BOB, "PUT /in-use/sources/bob", &empty).await.expect(200);
-    let sources = async || {
-        api.send(ROOT, "GET /in-use/sources", &Value::Null).await.expect(200).json()["sources"]
-            .take()
-    };
+    let login = (login, robot["secret"].as_str().unwrap());
+    api.send(login, "PUT /in-use/sources/prod", &empty).await.expect(200);
+    until_scope(&api, &["app", "lib", "shop/**"]).await;
 
-    // A new grant shows that a gateway has checked the sources, which it does by name.
-    let reporter = json!({"policies": [{"users": [login.0], "actions": ["reportUse"]}]});
-    registry.reconfigure(&[(rules, json!({"app": bob, "new": reporter}))], &[]).await;
-    wait::until("the new grant applies", async || {
-        sources().await[1]["scope"][0]["pattern"] == "new"
-    })
-    .await;
-    until_scope(&api, &["app", "lib"]).await;
-    api.send(BOB, "PUT /in-use/sources/bob", &empty).await.expect(200);
-    until_scope(&api, &["app"]).await;
-
-    // The robot has not reported since the file changed, and its project can still revoke.
+    // The project's change applies after that of the file, which neither adds nor removes anything.
+    registry.reconfigure(&[(rules, json!({"app": reporter, "new": reporter}))], &[]).await;
     let narrowed = json!({"scopes": [{"actions": ["read"]}]});
     api.send(ROOT, "PATCH /projects/shop/robots/prod", &narrowed).await.expect(200);
-    let only_new = json!([{"pattern": "new", "except": []}]);
-    wait::until("the project's grant is gone", async || sources().await[1]["scope"] == only_new)
-        .await;
+    until_scope(&api, &["app", "lib"]).await;
+    api.send(login, "PUT /in-use/sources/prod", &empty).await.expect(200);
+    until_scope(&api, &["app", "new"]).await;
 }
 
-in_each_shape!(a_file_takes_a_grant_away_only_with_the_next_report, file_changes);
+in_each_shape!(a_changed_file_applies_only_with_the_next_report, file_changes);

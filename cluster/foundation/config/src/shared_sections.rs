@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use crate::Config;
 use crate::key_path::KeyPath;
+use crate::projects::ProjectsConfig;
 use crate::report::ConfigReport;
 use crate::setting::{ConfigValue, Setting, json_form};
 use crate::storage::immutable_tags::ImmutableTagRule;
@@ -65,10 +66,10 @@ impl SharedSection {
     }
 }
 
-/// Returns all settings from which a gateway works out permissions, without secrets.
+/// Returns the section `projects` with its defaults, and without secrets.
 #[must_use]
-pub fn permission_settings(config: &Config) -> Value {
-    json!([config.http.has_logins(), config.http.access_control.show(), config.projects.show()])
+pub fn project_settings(projects: &ProjectsConfig) -> Value {
+    projects.show()
 }
 
 /// Returns some settings of each store that has any, by the store's path.

@@ -6,7 +6,7 @@ mod project_rights;
 mod requested_action;
 mod rules;
 
-pub use policy::{AccessDecision, AccessPolicy, PullPolicyLayer};
+pub use policy::{AccessDecision, AccessPolicy, PullPolicyLayer, ReportGrants};
 pub use project_rights::{ProjectRights, is_auditor};
 pub use requested_action::RequestedAction;
 pub use zot_config::http::access_control::RepositoryAction;

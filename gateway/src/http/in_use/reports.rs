@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use zot_auth::authz::RepositoryAction;
+use zot_auth::authz::{ReportGrants, RepositoryAction};
 use zot_config::{PatternUse, RepositoryPattern};
 use zot_contract::{
     REPORTED_IMAGES_MAX, RegistryError, ReportStep, ReportedImage, ScopeRule, UseReport, UseSource,
@@ -25,7 +25,7 @@ use crate::{
 const WARNINGS_MAX: usize = 10;
 const SHOWN_CHARACTERS_MAX: usize = 400;
 
-const NO_GRANT: &str = "reporting needs the action `reportUse`, and is not possible with a scoped API key or token: ask a project's owner for a robot with it, or grant it in `http.accessControl`";
+const NO_GRANT: &str = "reporting needs the action `reportUse`, and is not possible with a scoped API key or token: ask a project's owner for a robot with it, or grant it in `http.accessControl`. Projects cannot grant it if it is in `projects.limits.deniedActions`";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -44,23 +44,25 @@ struct ReportEntry {
 }
 
 /// The repositories on which the client may report.
-pub(super) async fn require_scope(
-    call: &HandlerContext<'_>,
-) -> Result<Vec<ScopeRule>, ProjectError> {
-    let granted = || call.access.policy().report_scope(call.permit.who);
-    let mut scope = granted();
-    if scope.is_empty() && call.access.refresh_projects().await {
-        scope = granted();
+pub(super) async fn require_scope(call: &HandlerContext<'_>) -> Result<ReportGrants, ProjectError> {
+    let granted = || call.access.policy().report_grants(call.permit.who);
+    let mut grants = granted();
+    if grants.scope.is_empty() && call.access.refresh_projects().await {
+        grants = granted();
     }
-    if scope.is_empty() { Err(ProjectError::Denied(NO_GRANT.to_owned())) } else { Ok(scope) }
+    if grants.scope.is_empty() {
+        Err(ProjectError::Denied(NO_GRANT.to_owned()))
+    } else {
+        Ok(grants)
+    }
 }
 
 pub(super) async fn begin(
     call: &HandlerContext<'_>,
     source: String,
 ) -> Result<Value, ProjectError> {
-    let (scope, ticket) = (require_scope(call).await?, uuid::Uuid::new_v4().as_u64_pair().1 | 1);
-    send(call, &UseReport { scope, ticket, ..empty_report(call, ReportStep::Begin, source) })
+    let (grants, ticket) = (require_scope(call).await?, uuid::Uuid::new_v4().as_u64_pair().1 | 1);
+    send(call, &UseReport { ticket, ..empty_report(call, ReportStep::Begin, source, grants) })
         .await?;
     Ok(json!({ "ticket": ticket.to_string() }))
 }
@@ -81,11 +83,12 @@ pub(super) async fn replace(
     }
     let ticket = ticket.map_or(Ok(0), |ticket| ticket.parse().map(NonZeroU64::get));
     let ticket = ticket.map_err(|_| invalid("ticket: expected that of a listing".to_owned()))?;
-    let scope = require_scope(call).await?;
+    let grants = require_scope(call).await?;
     // Nodes read the patterns of projects as access rules, in which no class matches a slash.
     let compile = |rule: &ScopeRule| RepositoryPattern::new(&rule.pattern, PatternUse::AccessRule);
-    let patterns: Vec<_> = scope.iter().flat_map(compile).collect();
-    let mut report = UseReport { scope, ticket, ..empty_report(call, ReportStep::Replace, source) };
+    let patterns: Vec<_> = grants.scope.iter().flat_map(compile).collect();
+    let mut report =
+        UseReport { ticket, ..empty_report(call, ReportStep::Replace, source, grants) };
     let (mut ignored, mut warnings) = (0, Vec::new());
     for (index, entry) in images.into_iter().enumerate() {
         let entry: ReportEntry = serde_json::from_value(entry)
@@ -169,6 +172,7 @@ pub(super) fn empty_report(
     call: &HandlerContext<'_>,
     step: ReportStep,
     source: String,
+    ReportGrants { scope, configured_rules, rules_digest }: ReportGrants,
 ) -> UseReport {
     let reporter = call.permit.who.user().unwrap_or_default().to_owned();
     let login_groups = call.access.policy().login_groups(call.permit.who);
@@ -177,8 +181,9 @@ pub(super) fn empty_report(
         source,
         reporter,
         login_groups,
-        rules_digest: call.access.policy().rules_digest(),
-        scope: Vec::new(),
+        rules_digest,
+        configured_rules,
+        scope,
         ticket: 0,
         images: Vec::new(),
     }

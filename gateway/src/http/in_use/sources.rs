@@ -2,7 +2,7 @@
 
 use zot_auth::{
     CredentialRights,
-    authz::{ProjectRights, RepositoryAction},
+    authz::{ProjectRights, ReportGrants, RepositoryAction},
 };
 use zot_contract::{RegistryError, ReportStep, ScopeRule, UseSource};
 use zot_macros::boxed;
@@ -44,7 +44,7 @@ pub(super) async fn remove_source(
             "removing source `{name}` needs `manageRetention` and `delete` on all its repositories: ask an administrator"
         )));
     }
-    send(call, &empty_report(call, ReportStep::Remove, name)).await?;
+    send(call, &empty_report(call, ReportStep::Remove, name, ReportGrants::default())).await?;
     tracing::info!(target: AUDITED, source = found.source.name, user = call.permit.who.user(), request = %call.cx.request, "removed a source of images in use");
     Ok(())
 }

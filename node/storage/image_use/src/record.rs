@@ -13,6 +13,8 @@ pub(crate) struct UseSourceRow {
     pub(crate) login_groups: Option<String>,
     #[serde(default)]
     pub(crate) rules_digest: u64,
+    #[serde(default)]
+    pub(crate) configured_rules: u32,
     /// The patterns of each rule as JSON, the exceptions last.
     pub(crate) scope: String,
     /// The epoch in which the listing of its last complete report began.

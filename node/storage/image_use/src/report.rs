@@ -73,7 +73,8 @@ impl UseTracker {
                 row.set_scope(&scope);
             }
             row.login_groups.clone_from(&report.login_groups);
-            row.rules_digest = report.rules_digest;
+            (row.rules_digest, row.configured_rules) =
+                (report.rules_digest, report.configured_rules);
             change(&mut row)?;
             Ok(self.rows().apply([key.put_if(unchanged, &row.encode())]).await?.then_some(row))
         })

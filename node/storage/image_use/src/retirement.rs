@@ -60,7 +60,8 @@ impl UseTracker {
             if !is_same_login || row.removed_unix_ms.is_some() || is_current {
                 return Ok(Some(None));
             }
-            row.rules_digest = report.rules_digest;
+            (row.rules_digest, row.configured_rules) =
+                (report.rules_digest, report.configured_rules);
             if is_changed {
                 row.set_scope(&scope);
                 row.revoked_unix_ms = report.scope.is_empty().then(|| self.now_unix_ms());

@@ -53,6 +53,7 @@ impl UseTracker {
             reporter: row.reporter,
             login_groups: row.login_groups,
             rules_digest: row.rules_digest,
+            configured_rules: row.configured_rules,
             scope: scope::decode(&row.scope)?,
             reported_unix_ms: row.reported_unix_ms,
             is_silent,

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::identity::{AccessScope, AuthRequestParts, CredentialRights, Identity, ScopeTarget};
 
-pub use self::projects::PullPolicyLayer;
+pub use self::{projects::PullPolicyLayer, report_scope::ReportGrants};
 
 /// The permissions of all users.
 #[derive(Debug, Default)]
@@ -36,7 +36,6 @@ pub struct AccessPolicy {
     basis: AccessPolicyMode,
     private: PrivateUpstreams,
     projects: ProjectDirectory,
-    rules_digest: u64,
 }
 
 #[derive(Debug, Default)]

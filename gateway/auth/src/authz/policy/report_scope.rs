@@ -3,8 +3,9 @@
 
 use std::{cell::RefCell, sync::Arc};
 
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use zot_config::{Config, shared_sections::permission_settings};
+use zot_config::shared_sections::project_settings;
 use zot_contract::{CallSubject, LOGIN_GROUPS_BYTES_MAX, ScopeRule, UseSource};
 use zot_projects::{
     ProjectAction, ProjectChange, ProjectEntry, ProjectSnapshot, RelativePatterns, RobotAccount,
@@ -17,24 +18,41 @@ use crate::{
     identity::{CredentialKind, CredentialRights, Identity},
 };
 
+/// The pattern of an account that may report on all repositories.
+const EVERYTHING: &str = "**";
+
+/// The repositories on which an account has `reportUse`, and what has granted them. The fields are
+/// those of a [`zot_contract::UseReport`].
+#[derive(Debug, Default)]
+pub struct ReportGrants {
+    /// The rules from `http.accessControl`, and then those from projects.
+    pub scope: Vec<ScopeRule>,
+    /// The number of the former.
+    pub configured_rules: u32,
+    /// Identifies the settings that the latter depend on.
+    pub rules_digest: u64,
+}
+
 impl AccessPolicy {
-    /// Notes the configuration that the policy is from.
-    pub(crate) fn with_rules_digest(self, config: &Config) -> Self {
-        let digest = Sha256::digest(permission_settings(config).to_string());
-        Self { rules_digest: digest.first_chunk().map_or(0, |it| u64::from_be_bytes(*it)), ..self }
-    }
-
-    /// Identifies the configuration that the policy is from, for [`Self::source_scope`].
-    pub fn rules_digest(&self) -> u64 {
-        self.rules_digest
-    }
-
     /// The repositories on which `who` has `reportUse`.
-    pub fn report_scope(&self, who: &Identity) -> Vec<ScopeRule> {
-        self.report_scope_in(&self.projects.current(), who)
+    pub fn report_grants(&self, who: &Identity) -> ReportGrants {
+        let everything = || vec![ScopeRule { pattern: EVERYTHING.to_owned(), except: Vec::new() }];
+        let configured = match &self.basis {
+            _ if !matches!(who.rights, CredentialRights::OfUser) => return ReportGrants::default(),
+            AccessPolicyMode::LoggedIn if who.is_anonymous() => return ReportGrants::default(),
+            AccessPolicyMode::Rules(rules)
+                if !rules
+                    .admin
+                    .grants(who, RepositoryAction::ReportUse, &mut |it| it.is_empty()) =>
+            {
+                rules.report_scope(who)
+            }
+            _ => everything(),
+        };
+        self.with_project_grants(configured, &self.projects.current(), who)
     }
 
-    /// The groups of `who` that are not from the configuration, for [`Self::source_scope`].
+    /// The groups of `who` that are not from the configuration, for [`Self::source_grants`].
     pub fn login_groups(&self, who: &Identity) -> Option<String> {
         let configured = self.groups_of(who.user()?);
         let own = who.groups.iter().filter(|group| !configured.contains(group));
@@ -42,8 +60,9 @@ impl AccessPolicy {
         (list.len() <= LOGIN_GROUPS_BYTES_MAX && who.stale_groups.ended.is_empty()).then_some(list)
     }
 
-    /// The repositories on which the account of a source has `reportUse` now, if that is known.
-    pub fn source_scope(&self, source: &UseSource) -> Option<Vec<ScopeRule>> {
+    /// Applies the current projects to the grants of a source. Returns nothing if it is in doubt.
+    /// This gateway's file may be stale or a mistake, so only a report changes what a file has granted.
+    pub fn source_grants(&self, source: &UseSource) -> Option<ReportGrants> {
         let groups: Vec<String> = serde_json::from_str(source.login_groups.as_ref()?).ok()?;
         let (login, mut snapshot) = (source.reporter.as_str(), self.projects.current());
         let home = split_robot_login(login).map(|(project, _)| project);
@@ -54,7 +73,7 @@ impl AccessPolicy {
             return None;
         }
         if let Some(project) = home {
-            let Some(entry) = snapshot.robot(login) else { return Some(Vec::new()) };
+            let Some(entry) = snapshot.robot(login) else { return Some(ReportGrants::default()) };
             // An expired or disabled robot keeps its grants: its source is only silent.
             if !entry.robot.is_active_at(UtcTime::now()) {
                 let robot =
@@ -74,27 +93,33 @@ impl AccessPolicy {
             method,
             ..Identity::anonymous()
         };
-        let granted = self.report_scope_in(&snapshot, &who);
-        // Another configuration has granted the scope, and this one may be stale or a mistake.
-        let is_in_doubt = source.rules_digest != self.rules_digest
-            && source.scope.iter().any(|rule| !granted.contains(rule));
+        let (configured, of_projects) =
+            source.scope.split_at_checked(source.configured_rules as usize)?;
+        let granted = self.with_project_grants(configured.to_vec(), &snapshot, &who);
+        // The cause may be a role or a limit in this gateway's file, and no change of a project.
+        let is_in_doubt = source.rules_digest != granted.rules_digest
+            && of_projects.iter().any(|rule| !granted.scope.contains(rule));
         (!is_in_doubt).then_some(granted)
     }
 
-    fn report_scope_in(&self, snapshot: &ProjectSnapshot, who: &Identity) -> Vec<ScopeRule> {
-        let everything = || vec![ScopeRule { pattern: "**".to_owned(), except: Vec::new() }];
-        let rules = match &self.basis {
-            _ if !matches!(who.rights, CredentialRights::OfUser) => return Vec::new(),
-            AccessPolicyMode::LoggedIn if who.is_anonymous() => return Vec::new(),
-            AccessPolicyMode::Open | AccessPolicyMode::LoggedIn => return everything(),
-            AccessPolicyMode::Rules(rules) => rules,
-        };
-        if rules.admin.grants(who, RepositoryAction::ReportUse, &mut |it| it.is_empty()) {
-            return everything();
+    fn with_project_grants(
+        &self,
+        mut scope: Vec<ScopeRule>,
+        snapshot: &ProjectSnapshot,
+        who: &Identity,
+    ) -> ReportGrants {
+        let configured_rules = u32::try_from(scope.len()).unwrap_or(u32::MAX);
+        if !scope.iter().any(|rule| rule.pattern == EVERYTHING && rule.except.is_empty()) {
+            scope
+                .extend(snapshot.projects().flat_map(|project| in_project(snapshot, project, who)));
         }
-        let mut scope = rules.report_scope(who);
-        scope.extend(snapshot.projects().flat_map(|project| in_project(snapshot, project, who)));
-        scope
+        // From the snapshot, which gets the settings of a reload later than this policy does.
+        let groups = who.user().map_or(&[][..], |user| self.groups_of(user));
+        let groups: Vec<&str> = groups.iter().map(|group| &**group).collect();
+        let digest =
+            Sha256::digest(json!([project_settings(snapshot.config()), groups]).to_string());
+        let rules_digest = digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
+        ReportGrants { scope, configured_rules, rules_digest }
     }
 }
 

@@ -97,6 +97,7 @@ pub(super) fn listing(source: &str) -> UseReport {
         reporter: "robot".to_owned(),
         login_groups: None,
         rules_digest: 0,
+        configured_rules: 0,
         scope: vec![ScopeRule { pattern: "**".to_owned(), except: vec!["other".to_owned()] }],
         ticket: random_id(),
         images: Vec::new(),

@@ -7,7 +7,7 @@ use zot_projects::{
 };
 
 use super::*;
-use crate::authz::ProjectRights;
+use crate::authz::{ProjectRights, ReportGrants};
 
 fn snapshot(projects: &[Value], robots: &[(&str, Value)]) -> ProjectSnapshot {
     let project = |project: &Value| {
@@ -119,15 +119,43 @@ fn nobody_can_grant_more_than_they_hold() {
 
 #[test]
 fn a_source_keeps_the_groups_of_its_login_and_in_doubt_its_scope() {
-    let reporters = json!({"policies": [{"groups": ["fleet"], "actions": ["reportUse"]}]});
-    let (policy, who) =
-        (policy(&json!({"repositories": {"app": reporters}})), user("bob", &["fleet"]));
-    let rules = |reporter: &str, login_groups| {
-        let source = UseSource { reporter: reporter.into(), login_groups, ..Default::default() };
-        policy.source_scope(&source).map(|scope| scope.len())
+    let rules = json!({"repositories": {"app": {"policies": [{"groups": ["fleet"], "actions": ["reportUse"]}]}}});
+    let with_roles = |rules: &Value, actions: Value| {
+        let members = json!([{"group": "fleet", "role": "reporter"}]);
+        let role = serde_json::from_value(json!({"name": "reporter", "actions": actions})).unwrap();
+        let project = serde_json::from_value(json!({"name": "p", "members": members})).unwrap();
+        let (roles, fixed) = (vec![role], vec![project]);
+        let config = ProjectsConfig { enable: true, roles, fixed, ..Default::default() };
+        policy(rules).with_projects(ProjectDirectory::fixed(ProjectSnapshot::of_file(&config)))
     };
-    assert_eq!(rules("bob", policy.login_groups(&who)), Some(1));
-    assert_eq!(rules("bob", policy.login_groups(&user("bob", &[]))), Some(0));
-    assert_eq!(rules("bob", None), None, "it was restored");
-    assert_eq!(rules("robot+a+ci", policy.login_groups(&who)), None, "the projects are lost");
+    let (policy, who) = (with_roles(&rules, json!(["reportUse"])), user("bob", &["fleet"]));
+    let ReportGrants { scope, configured_rules, rules_digest } = policy.report_grants(&who);
+    let (reporter, login_groups) = ("bob".to_owned(), policy.login_groups(&who));
+    let source = UseSource {
+        reporter,
+        login_groups,
+        scope,
+        configured_rules,
+        rules_digest,
+        ..Default::default()
+    };
+    let patterns = |policy: &AccessPolicy, source: &UseSource| {
+        let scope = policy.source_grants(source)?.scope;
+        Some(scope.iter().map(|rule| &*rule.pattern).collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(patterns(&policy, &source).unwrap(), "app p/**");
+    let without_groups = UseSource { login_groups: Some("[]".to_owned()), ..source.clone() };
+    assert_eq!(patterns(&policy, &without_groups).unwrap(), "app");
+    assert_eq!(
+        patterns(&policy, &UseSource { login_groups: None, ..source.clone() }),
+        None,
+        "it was restored"
+    );
+    let robot = UseSource { reporter: "robot+a+ci".to_owned(), ..source.clone() };
+    assert_eq!(patterns(&policy, &robot), None, "the projects are lost");
+
+    let other_rules = with_roles(&json!({}), json!(["reportUse"]));
+    assert_eq!(patterns(&other_rules, &source).unwrap(), "app p/**");
+    assert_eq!(patterns(&with_roles(&rules, json!(["read"])), &source), None, "another role");
+    assert!(patterns(&with_roles(&rules, json!(["read", "reportUse"])), &source).is_some());
 }
