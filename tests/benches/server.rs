@@ -262,6 +262,8 @@ impl Server {
         command.arg("serve").arg(&file).stdin(Stdio::null());
         if self.side.services.is_some() {
             command.envs(credentials()).env("AWS_EC2_METADATA_DISABLED", "true");
+            // Distribution 2 does not start with it.
+            command.env_remove("AWS_CA_BUNDLE");
         }
         self.processes.push(Process::spawn(command, &directory.join("log")));
         self.configs.push(file);

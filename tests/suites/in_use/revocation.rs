@@ -84,7 +84,7 @@ async fn file_changes(shape: Shape) {
     let settings = settings(json!({})).set(rules, json!({"app": reporter, "lib": reporter}));
     let registry = shape.start(settings).await;
     let (api, empty) = (DescribedApi::of(registry.client()).await, json!({"images": []}));
-    api.send(ROOT, "POST /projects", &json!({"name": "shop"})).await.expect(201);
+    api.send(ROOT, "POST /projects?adopt", &json!({"name": "shop"})).await.expect(201);
     let robot = json!({"name": "prod", "scopes": [{"actions": ["reportUse"]}]});
     let robot = api.send(ROOT, "POST /projects/shop/robots", &robot).await.expect(201).json();
     let login = (login, robot["secret"].as_str().unwrap());
