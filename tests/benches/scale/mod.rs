@@ -241,8 +241,9 @@ fn pull(
 /// Reads a resource, and retries after a failure like real clients. Returns its length.
 fn get(session: &mut Session, target: &str) -> anyhow::Result<u64> {
     for _ in 0..RETRIES_MAX {
-        if let Ok(bytes) = session.get(target) {
-            return Ok(bytes);
+        match session.get(target) {
+            Ok(bytes) => return Ok(bytes),
+            Err(error) => writeln!(io::stderr(), "retrying {target}: {error:#}")?,
         }
         RETRIES.fetch_add(1, Ordering::Relaxed);
         thread::sleep(Duration::from_secs(1));
