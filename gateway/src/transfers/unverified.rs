@@ -1,4 +1,4 @@
-//! Sends a blob that a node is still fetching from another registry.
+//! Sends a blob that a node is still fetching from an upstream.
 //!
 //! Only the end of its stream shows whether the bytes are right. After a pause, the rest may come from
 //! a later fetch, which says nothing about the earlier bytes. So the gateway either never pauses such

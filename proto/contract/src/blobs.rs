@@ -25,7 +25,7 @@ pub struct BlobBody {
     pub size: u64,
     /// The requested bytes.
     pub stream: BlobStream,
-    /// Whether the bytes come from another registry, and only the end of this stream shows that they
+    /// Whether the bytes come from an upstream, and only the end of this stream shows that they
     /// are right. The rest of the blob from a later read says nothing about them.
     pub is_unverified: bool,
 }

@@ -2606,7 +2606,7 @@ pub struct ReadBlobHeader {
     /// Bytes of the whole blob, whatever part is read.
     #[prost(uint64, tag = "1")]
     pub size: u64,
-    /// Whether the bytes come from another registry, and only the end of this response shows that they are right.
+    /// Whether the bytes come from an upstream, and only the end of this response shows that they are right.
     #[prost(bool, tag = "2")]
     pub is_unverified: bool,
 }
